@@ -44,7 +44,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         let path = roots.remote.as_str();
         return Err(Failure::of(ErrorCode::NotFound, format!("{path} does not exist")).at(path));
     }
-    let comparison = Box::pin(compare::run(context, &connection.client, &roots, &args.scan, !args.quick)).await?;
+    let mode = compare::Mode { checksum: !args.quick, delete: false };
+    let comparison = Box::pin(compare::run(context, &connection.client, &roots, &args.scan, mode)).await?;
     connection.client.finish_reports().await;
     report(context, &roots, &comparison, &args)
 }

@@ -96,8 +96,7 @@ struct Summary {
     dry_run: bool,
 }
 
-pub(crate) async fn run(context: &Context, mut args: Args) -> Result<(), Failure> {
-    args.scan.deletes_locally = args.down && args.delete;
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let direction = if args.down { Direction::Down } else { Direction::Up };
     let (local, remote) = direction.order(&args.source, &args.destination);
     let hint = "write `dbfs sync LOCAL REMOTE --up` or `dbfs sync REMOTE LOCAL --down`";
@@ -112,7 +111,8 @@ pub(crate) async fn run(context: &Context, mut args: Args) -> Result<(), Failure
         if args.delete {
             roots.check_source_is_visible(client).await?;
         }
-        let comparison = compare::run(context, client, &roots, &args.scan, args.checksum).await?;
+        let mode = compare::Mode { checksum: args.checksum, delete: args.delete };
+        let comparison = compare::run(context, client, &roots, &args.scan, mode).await?;
         // A grant may have been removed during the listing.
         if args.delete {
             roots.check_source_is_visible(client).await?;

@@ -18,7 +18,7 @@ use crate::transfer::destination::DestinationKind;
 use crate::transfer::forecast::{Forecast, Replaced};
 use crate::transfer::parallel::{self, Job};
 use crate::transfer::remote::Remote;
-use crate::transfer::stdin::StdinOptions;
+use crate::transfer::stdin::{Stdin, StdinOptions};
 use crate::transfer::{attributes, change_time, destination, walk};
 use client::names::{Entry, Removal};
 use client::upload::{Condition, Source, UploadDetails, UploadOptions, UploadReceipt};
@@ -48,7 +48,7 @@ pub struct Args {
     stdin: StdinOptions,
 }
 
-pub(crate) async fn run(context: &Context, mut args: Args) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let console = &context.console;
     let remote = Remote::parse_writable(&args.destination)?;
     let is_stdin = args.source.as_os_str() == "-";
@@ -68,11 +68,8 @@ pub(crate) async fn run(context: &Context, mut args: Args) -> Result<(), Failure
     if args.dry_run {
         return print_plan(console, &args.source, size, &current);
     }
-    if is_stdin {
-        args.stdin.peek(context).await?;
-    }
-    let condition =
-        args.stdin.condition(if_match.map_or(Condition::Present, Condition::Version), &to, Some(&current))?;
+    let stdin = if is_stdin { args.stdin.peek(context).await? } else { Stdin::Unread(args.stdin) };
+    let condition = stdin.condition(if_match.map_or(Condition::Present, Condition::Version), &to, Some(&current))?;
     let mut metadata = updated_metadata(current.metadata.clone(), (!is_stdin).then_some(args.source.as_path()));
     if metadata.contains_key(MODIFIED_NANOS) {
         // A sync may trust the stored time.
@@ -81,7 +78,7 @@ pub(crate) async fn run(context: &Context, mut args: Args) -> Result<(), Failure
     connection.client.base_metadata_on(&mut metadata, current.metadata).await?;
     let job = Job { name: args.source.display().to_string(), size, work: () };
     let send = |(), progress: Progress| {
-        let source = if is_stdin { args.stdin.source() } else { Source::file(&args.source) };
+        let source = if is_stdin { stdin.source() } else { Source::file(&args.source) };
         let options = UploadOptions {
             progress,
             condition,

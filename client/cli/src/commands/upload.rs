@@ -31,7 +31,7 @@ use crate::transfer::remote::{Remote, sources_and_destination};
 use crate::transfer::resume::ResumeStates;
 use crate::transfer::rights;
 use crate::transfer::send::send_one;
-use crate::transfer::stdin::StdinOptions;
+use crate::transfer::stdin::{Stdin, StdinOptions};
 use crate::transfer::symlink;
 use crate::transfer::sync::fingerprints::Fingerprints;
 use crate::transfer::upload_plan::{UploadPlan, Work, check_sources};
@@ -92,7 +92,7 @@ enum ItemOutcome {
     Directory(RemotePath, Option<i64>),
 }
 
-pub(crate) async fn run(context: &Context, mut args: Args) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let (sources, to) = sources_and_destination(&args.paths)?;
     let to = Remote::parse_writable(to)?;
     let metadata = parse_metadata(&args.meta)?;
@@ -133,21 +133,20 @@ pub(crate) async fn run(context: &Context, mut args: Args) -> Result<(), Failure
         let printing = Box::pin(print_plan(context, plan));
         return context.shutdown.guard(printing).await.unwrap_or_else(|| Err(Failure::interrupted()));
     }
-    if is_stdin && !args.if_none_match {
-        args.stdin.peek(context).await?;
-    }
+    let stdin =
+        if is_stdin && !args.if_none_match { args.stdin.peek(context).await? } else { Stdin::Unread(args.stdin) };
     if is_stdin && may_stat {
         replaced.entry = destination::find(&connection.client, &to.path).await?;
     }
     let asked = condition(args.if_none_match, args.if_match);
     let options = UploadOptions {
-        condition: args.stdin.condition(asked, &to.path, replaced.entry.as_ref())?,
+        condition: stdin.condition(asked, &to.path, replaced.entry.as_ref())?,
         metadata,
         shutdown: context.shutdown.clone(),
         ..UploadOptions::default()
     };
-    let uploaded = upload_all(context, &connection, plan, &options, &args).await;
-    uploaded.map_err(|failure| args.stdin.explain(failure))?;
+    let uploaded = upload_all(context, &connection, plan, &options, &args, stdin).await;
+    uploaded.map_err(|failure| stdin.explain(failure))?;
     replaced.report(&context.console, &connection.client).await;
     Ok(())
 }
@@ -158,6 +157,7 @@ async fn upload_all(
     plan: UploadPlan,
     options: &UploadOptions,
     args: &Args,
+    stdin: Stdin,
 ) -> Result<(), Failure> {
     let transfer = &args.transfer;
     let clock = &context.seams.clock;
@@ -166,12 +166,13 @@ async fn upload_all(
     let states = ResumeStates::new(context, connection, !transfer.no_resume);
     let fingerprints = plan.only_tree.as_deref().map(|root| Fingerprints::new(context, root));
     let fingerprints = fingerprints.as_ref();
+    let uploader = Uploader { client: &connection.client, clock, states: &states, fingerprints, args, stdin };
     let send = |(turn, work): (Turn, Work), progress: Progress| {
         let options = UploadOptions { progress, ..options.clone() };
-        let (client, states) = (connection.client.clone(), states.clone());
-        async move { turn.run(Box::pin(upload_one(&client, clock, &states, fingerprints, work, options, args))).await }
+        async move { turn.run(Box::pin(upload_one(uploader, work, options))).await }
     };
-    let (mut files, mut bytes) = (0, 0);
+    let mut files = 0;
+    let mut bytes = 0;
     let mut times = DirectoryTimes::new(context);
     let print = |done: ItemOutcome| match done {
         ItemOutcome::Directory(path, nanos) => {
@@ -221,16 +222,20 @@ fn turn_of(order: &DirectoryOrder, work: &Work) -> Turn {
     }
 }
 
+/// The state that the uploads of one command share.
+#[derive(Clone, Copy)]
+struct Uploader<'a> {
+    client: &'a Client,
+    clock: &'a Clock,
+    states: &'a ResumeStates,
+    fingerprints: Option<&'a Fingerprints>,
+    args: &'a Args,
+    stdin: Stdin,
+}
+
 /// Uploads one entry of the plan. With `-r` or `--preserve`, also stores its modification time and mode.
-async fn upload_one(
-    client: &Client,
-    clock: &Clock,
-    states: &ResumeStates,
-    fingerprints: Option<&Fingerprints>,
-    work: Work,
-    mut options: UploadOptions,
-    args: &Args,
-) -> Result<ItemOutcome, Failure> {
+async fn upload_one(uploader: Uploader<'_>, work: Work, mut options: UploadOptions) -> Result<ItemOutcome, Failure> {
+    let Uploader { client, clock, states, fingerprints, args, stdin } = uploader;
     match work {
         Work::Refused(failure) => Err(failure),
         Work::Link { named, local, to } => {
@@ -257,9 +262,12 @@ async fn upload_one(
             }
             let source = item.source();
             let is_executable = options.metadata.contains_key(proto::metadata::EXECUTABLE);
-            let sent = Box::pin(send_one(client, states, &item, args.stdin, options)).await;
+            let sent = Box::pin(send_one(client, states, &item, stdin, options)).await;
             let details = sent.map_err(|failure| with_upload_hint(failure, item.local.is_none()).at(&source))?;
-            if let (Some(fingerprints), Some(local), Some(found)) = (fingerprints, &item.local, &settled) {
+            if let Some(fingerprints) = fingerprints
+                && let Some(local) = &item.local
+                && let Some(found) = &settled
+            {
                 fingerprints.add_file(local, found, details.receipt.digest, is_executable);
             }
             Ok(ItemOutcome::File(source, Box::new(details)))

@@ -7,7 +7,7 @@
 
 use crate::output::failure::Failure;
 use crate::transfer::resume::{ResumeFile, ResumeStates};
-use crate::transfer::stdin::StdinOptions;
+use crate::transfer::stdin::Stdin;
 use crate::transfer::upload_plan::Item;
 use client::pinned::PinnedPath;
 use client::upload::{OnInterrupt, ResumeState, Source, UploadDetails, UploadOptions, UploadReceipt};
@@ -18,7 +18,7 @@ pub(crate) async fn send_one(
     client: &Client,
     states: &ResumeStates,
     item: &Item,
-    stdin: StdinOptions,
+    stdin: Stdin,
     options: UploadOptions,
 ) -> Result<UploadDetails, Failure> {
     let Some(local) = &item.local else {

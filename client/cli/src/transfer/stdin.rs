@@ -21,7 +21,7 @@ use client::upload::{Condition, Source};
 const EMPTY_HINT: &str = "check the program that writes to stdin, or pass --size 0 to empty the file";
 
 /// The options for stdin that `upload` and `update` share.
-#[derive(Clone, Copy, Debug, Default, clap::Args)]
+#[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct StdinOptions {
     /// With stdin: store nothing unless exactly this many bytes arrive
     #[arg(long, value_name = "N")]
@@ -29,9 +29,6 @@ pub(crate) struct StdinOptions {
     /// With stdin: store nothing if the input is empty
     #[arg(long)]
     no_empty: bool,
-    /// Whether [`StdinOptions::peek`] has found the input empty.
-    #[arg(skip)]
-    is_empty: bool,
 }
 
 impl StdinOptions {
@@ -44,21 +41,40 @@ impl StdinOptions {
         Ok(())
     }
 
-    /// Stdin as the source of an upload.
-    pub(crate) fn source(self) -> Source {
-        if self.is_empty {
-            // A terminal reports the end of its input only once.
-            return Source::stream(tokio::io::empty());
-        }
-        Source::stream(CheckedInput { input: tokio::io::stdin(), options: self, count: 0 })
+    /// Waits for the first byte or the end of the input, unless an option already decides about empty input.
+    pub(crate) async fn peek(self, context: &Context) -> Result<Stdin, Failure> {
+        let is_empty = self.size.is_none() && !self.no_empty && context.run_prompt(|_| is_stdin_empty()).await?;
+        Ok(if is_empty { Stdin::Empty } else { Stdin::Unread(self) })
     }
 
-    /// Waits for the first byte or the end of the input, unless an option already decides about empty input.
-    pub(crate) async fn peek(&mut self, context: &Context) -> Result<(), Failure> {
-        if self.size.is_none() && !self.no_empty {
-            self.is_empty = context.run_prompt(|_| is_stdin_empty()).await?;
+    /// Returns the reason to refuse the input after `count` bytes have been read, if there is one.
+    fn refusal(self, count: u64, has_ended: bool) -> Option<String> {
+        match self.size.map(ByteCount::get) {
+            Some(size) if count > size => Some(format!("it is longer than the {size} bytes of --size")),
+            Some(size) if has_ended && count < size => {
+                Some(format!("it ended after {count} of the {size} bytes of --size"))
+            }
+            _ if has_ended && count == 0 && self.no_empty => Some("it is empty, and --no-empty is set".to_owned()),
+            _ => None,
         }
-        Ok(())
+    }
+}
+
+/// The input of an upload that has not begun.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Stdin {
+    /// It must not be read again, because a terminal reports the end of its input only once.
+    Empty,
+    /// The upload reads it, and checks its length against the options.
+    Unread(StdinOptions),
+}
+
+impl Stdin {
+    pub(crate) fn source(self) -> Source {
+        match self {
+            Self::Empty => Source::stream(tokio::io::empty()),
+            Self::Unread(options) => Source::stream(CheckedInput { input: tokio::io::stdin(), options, count: 0 }),
+        }
     }
 
     /// Narrows the condition `asked`, so that empty input replaces no content. `current` is the entry at `path`, if
@@ -69,7 +85,7 @@ impl StdinOptions {
         path: &RemotePath,
         current: Option<&Entry>,
     ) -> Result<Condition, Failure> {
-        if !self.is_empty {
+        if !matches!(self, Self::Empty) {
             return Ok(asked);
         }
         if let Some(size) = current.map(Entry::size).filter(|size| size.get() > 0) {
@@ -84,24 +100,12 @@ impl StdinOptions {
         })
     }
 
-    /// Explains the servers' refusal of the condition that [`StdinOptions::condition`] has added.
+    /// Explains the servers' refusal of the condition that [`Stdin::condition`] has added.
     pub(crate) fn explain(self, failure: Failure) -> Failure {
-        if !self.is_empty || failure.code != ErrorCode::Exists {
+        if !matches!(self, Self::Empty) || failure.code != ErrorCode::Exists {
             return failure;
         }
         Failure { message: format!("stdin is empty, and {}", failure.message), ..failure }.hint(EMPTY_HINT)
-    }
-
-    /// Returns the reason to refuse the input after `count` bytes have been read, if there is one.
-    fn refusal(self, count: u64, has_ended: bool) -> Option<String> {
-        match self.size.map(ByteCount::get) {
-            Some(size) if count > size => Some(format!("it is longer than the {size} bytes of --size")),
-            Some(size) if has_ended && count < size => {
-                Some(format!("it ended after {count} of the {size} bytes of --size"))
-            }
-            _ if has_ended && count == 0 && self.no_empty => Some("it is empty, and --no-empty is set".to_owned()),
-            _ => None,
-        }
     }
 }
 

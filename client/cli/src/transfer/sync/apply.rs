@@ -20,7 +20,7 @@ use crate::output::failure::{Exit, Failure};
 use crate::transfer::local_target::LocalTarget;
 use crate::transfer::resume::ResumeStates;
 use crate::transfer::send::send_one;
-use crate::transfer::stdin::StdinOptions;
+use crate::transfer::stdin::Stdin;
 use crate::transfer::upload_plan::Item;
 use crate::transfer::walk::{Kind, LocalEntry};
 use crate::transfer::{attributes, destination, symlink};
@@ -111,7 +111,7 @@ impl Executor<'_> {
                 is_settled = self.fingerprints.settle(local, found).await;
             }
             let item = Item { local: Some(local.to_owned()), named: named.clone(), to, only_changes };
-            Box::pin(send_one(self.client, &self.states, &item, StdinOptions::default(), options)).await?
+            Box::pin(send_one(self.client, &self.states, &item, Stdin::Empty, options)).await?
         };
         if let Some(found) = &step.difference.local {
             let record = Record::new(found, details.receipt.digest.bytes(), found.mode & 0o100 != 0);

@@ -61,16 +61,24 @@ impl Comparison {
     }
 }
 
-/// Compares the two trees. Files of equal size are compared by their times, or by content if `checksum` is set.
+/// How thoroughly to compare.
+#[derive(Clone, Copy)]
+pub(crate) struct Mode {
+    /// Compares files of equal size by content, instead of by their times.
+    pub(crate) checksum: bool,
+    /// The caller deletes the entries that only the destination has.
+    pub(crate) delete: bool,
+}
+
 pub(crate) async fn run(
     context: &Context,
     client: &Client,
     roots: &Roots,
     options: &ScanOptions,
-    checksum: bool,
+    mode: Mode,
 ) -> Result<Comparison, Failure> {
     let selection = Arc::new(options.filter.load(context)?.select(client, &roots.local, &roots.remote).await?);
-    let (pairs, left_out) = scan::run(context, client, roots, &selection, options).await?;
+    let (pairs, left_out) = scan::run(context, client, roots, &selection, options, mode.delete).await?;
     let pairs = pairs.map(|pair| pair.map(|(local, remote)| Difference::of(local, remote)));
     let hashed = Arc::new(AtomicU64::new(0));
     let comparer = Comparer {
@@ -79,7 +87,7 @@ pub(crate) async fn run(
         roots: roots.clone(),
         selection,
         preserve: options.preserve,
-        checksum,
+        checksum: mode.checksum,
         hashed_bytes: Arc::clone(&hashed),
         stores_modes: OnceLock::new(),
     };
@@ -92,13 +100,20 @@ pub(crate) async fn run(
 
 /// The record that says that the two files of `pair` are equal.
 pub(super) fn record_of(pair: &Difference, is_settled: bool) -> Option<Record> {
-    let (local, remote) = files_of(pair)?;
+    let Files { local, remote } = files_of(pair)?;
     Some(Record::new(local, &remote.stable_digest, remote.is_executable).trusted_if(is_settled))
 }
 
-fn files_of(pair: &Difference) -> Option<(&LocalEntry, &RemoteEntry)> {
-    let local = pair.local.as_ref().filter(|local| local.kind() == Kind::File);
-    local.zip(pair.remote.as_ref().filter(|remote| remote.kind() == Kind::File))
+struct Files<'a> {
+    local: &'a LocalEntry,
+    remote: &'a RemoteEntry,
+}
+
+fn files_of(pair: &Difference) -> Option<Files<'_>> {
+    Some(Files {
+        local: pair.local.as_ref().filter(|local| local.kind() == Kind::File)?,
+        remote: pair.remote.as_ref().filter(|remote| remote.kind() == Kind::File)?,
+    })
 }
 
 struct Comparer {
@@ -145,8 +160,8 @@ impl Comparer {
                 all.source_files.push(&pair.relative().to_owned())?;
             }
             let earlier = records.take(pair.relative());
-            let flags = earlier.as_ref().zip(pair.remote.as_ref());
-            pair.has_new_executable_bit = flags.map(|(earlier, remote)| earlier.is_executable != remote.is_executable);
+            pair.has_new_executable_bit =
+                earlier.as_ref().and_then(|earlier| Some(earlier.is_executable != pair.remote.as_ref()?.is_executable));
             let reason = self.compare_and_record(&pair, earlier, &fingerprints);
             if is_down {
                 self.follow_directories(&mut enclosing, &mut pair);
@@ -196,7 +211,7 @@ impl Comparer {
         earlier: Option<Record>,
         fingerprints: &Fingerprints,
     ) -> Result<Option<Reason>, Failure> {
-        let is_settled = files_of(pair).is_some_and(|(local, remote)| {
+        let is_settled = files_of(pair).is_some_and(|Files { local, remote }| {
             earlier.as_ref().is_some_and(|record| record.matches(local, &remote.stable_digest))
                 || Handle::current().block_on(fingerprints.settle(&self.roots.local_path(&local.relative), local))
         });
@@ -336,7 +351,8 @@ impl Comparer {
         if kind == Kind::Link {
             return Ok(blake3::hash(path.read_link()?.as_os_str().as_bytes()));
         }
-        let (file, mut hasher) = (path.open_to_read()?, blake3::Hasher::new());
+        let file = path.open_to_read()?;
+        let mut hasher = blake3::Hasher::new();
         while !self.context.shutdown.is_triggered() {
             let before = hasher.count();
             let read = hasher.update_reader((&file).take(HASH_STEP_BYTES))?.count() - before;

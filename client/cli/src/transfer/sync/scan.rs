@@ -34,9 +34,6 @@ pub(crate) struct ScanOptions {
     pub(crate) preserve: bool,
     #[command(flatten)]
     pub(super) filter: FilterOptions,
-    /// Local files that the remote listing lacks are going to be deleted.
-    #[arg(skip)]
-    pub(crate) deletes_locally: bool,
 }
 
 /// A remote entry.
@@ -120,13 +117,14 @@ pub(super) async fn run(
     roots: &Roots,
     selection: &Arc<Selection>,
     options: &ScanOptions,
+    delete: bool,
 ) -> Result<(impl Iterator<Item = Result<Pair, Failure>> + use<>, SkippedCounts), Failure> {
     let scan = Arc::new(Scan {
         context: context.clone(),
         roots: roots.clone(),
         selection: Arc::clone(selection),
         preserve: options.preserve,
-        deletes_locally: options.deletes_locally,
+        deletes_locally: delete && roots.direction == Direction::Down,
         found: TransferTotals::default(),
     });
     let (shown, walked) = (Arc::clone(&scan), Arc::clone(&scan));
@@ -166,6 +164,7 @@ struct Scan {
     roots: Roots,
     selection: Arc<Selection>,
     preserve: bool,
+    /// Local files that the remote listing lacks are going to be deleted.
     deletes_locally: bool,
     /// Counts the entries of both sides.
     found: TransferTotals,
