@@ -15,8 +15,11 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import NamedTuple
 
-from commands import Failure, read_cpu_seconds, run
-from systems import Dbfs, LocalDisk, Peer, System, Unavailable
+# For `launcher`.
+sys.path.append(str(Path(__file__).resolve().parent.parent))
+
+from launcher.commands import Failure, read_cpu_seconds, run
+from launcher.mounts import Dbfs, LocalDisk, Peer, System, Unavailable
 from workloads import REPOSITORY, TREE_COMMIT, WORKLOADS, Input
 
 TITLES = {

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import in_place
-from commands import CommandFailure, Failure, run
+from launcher.commands import CommandFailure, Failure, run
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 # The source tree is that of a fixed commit, so that results stay comparable while the repository grows.

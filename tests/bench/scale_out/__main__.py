@@ -15,15 +15,15 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-# For `mount.commands`.
+# For `launcher`.
 sys.path.append(str(Path(__file__).resolve().parent.parent))
 
-from limits import Links
-from mount.commands import Failure, run
-from network import STOP_SIGNALS, Network, defer_stop_signals
+from launcher.commands import Failure, run
+from launcher.links import Links
+from launcher.machines import Dbfs, System
+from launcher.network import STOP_SIGNALS, Network, defer_stop_signals
 from options import SYSTEMS, parse_options
 from report import Column, print_table
-from systems import Dbfs, System
 from timing import Result, time_repair, time_transfer
 from workloads import Input, plan_transfers
 

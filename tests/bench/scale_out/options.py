@@ -7,7 +7,7 @@ import shutil
 from collections.abc import Callable, Collection
 from pathlib import Path
 
-from systems import CLIENTS_MAX, SERVERS_MAX, Dbfs, MooseFs
+from launcher.machines import CLIENTS_MAX, SERVERS_MAX, Dbfs, MooseFs
 from workloads import NEEDS, ROWS
 
 REPOSITORY = Path(__file__).resolve().parents[3]

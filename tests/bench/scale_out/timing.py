@@ -7,9 +7,9 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-from mount.commands import CommandFailure, Failure
-from network import Host
-from systems import System
+from launcher.commands import CommandFailure, Failure
+from launcher.machines import System
+from launcher.network import Host
 from workloads import MIB, Transfer
 
 # A row times out after this many seconds, or after SLOWDOWN_MAX times its duration at the limit if that is longer.

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from mount.commands import Failure, run
-from systems import ACCESS_KEY_ID, SECRET_ACCESS_KEY, Dbfs, System
+from launcher.commands import Failure, run
+from launcher.machines import ACCESS_KEY_ID, SECRET_ACCESS_KEY, Dbfs, System
 
 MIB = 1 << 20
 ROWS = ("write", "read", "same-file", "append", "s3-put", "s3-get", "mount-write", "mount-read", "repair")

@@ -6,9 +6,9 @@ import time
 from abc import ABC, abstractmethod
 from pathlib import Path
 
-from limits import Links
-from mount.commands import Failure
-from network import Host, Network, wait_for
+from launcher.commands import Failure
+from launcher.links import Links
+from launcher.network import Host, Network, wait_for
 
 ACCESS_KEY_ID = "scaleout"
 SECRET_ACCESS_KEY = "scale-out-secret"

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TypeVar
 
-from mount.commands import CommandFailure, Failure, run
+from launcher.commands import CommandFailure, Failure, run
 
 T = TypeVar("T")
 

@@ -7,7 +7,7 @@ import subprocess
 from abc import ABC, abstractmethod
 from pathlib import Path
 
-from commands import CommandFailure, Failure, run, wait_until
+from launcher.commands import CommandFailure, Failure, run, wait_until
 
 PEERS = Path(__file__).resolve().parent.parent / "peers"
 # The exit status with which a script in `peers/` reports that this machine cannot run it.
