@@ -1,14 +1,13 @@
 """Starts DBFS or MooseFS on the hosts of a network, with one disk per server and a mount on every client."""
 
 import json
-import shlex
 import time
 from abc import ABC, abstractmethod
 from pathlib import Path
 
-from launcher.commands import Failure
+from launcher.commands import Failure, wait_for
 from launcher.links import Links
-from launcher.network import Host, Network, wait_for
+from launcher.network import Machine, Network
 
 ACCESS_KEY_ID = "scaleout"
 SECRET_ACCESS_KEY = "scale-out-secret"
@@ -26,8 +25,7 @@ class System(ABC):
     def __init__(self, network: Network, links: Links, clients: int, build: Path) -> None:
         self.network = network
         self.links = links
-        # Quoted for the shell.
-        self.dbfs = shlex.quote(str(build))
+        self.build = build
         self.servers = [
             network.add_host(f"server{number}", FIRST_SERVER + number, mbit)
             for number, mbit in enumerate(links.server_mbits)
@@ -42,7 +40,7 @@ class System(ABC):
     def start(self) -> None:
         """Returns when the system is healthy and mounted."""
 
-    def read_elections(self, servers: list[Host]) -> set[str]:
+    def read_elections(self, servers: list[Machine]) -> set[str]:
         """One log line for each election that one of `servers` has won."""
         return set()
 
@@ -52,19 +50,18 @@ class Dbfs(System):
 
     def start(self) -> None:
         first, *others = self.servers
-        serve = f'{self.dbfs} server --plain-http --data state --disk "$PWD/disk" --address'
         first.env |= {
             "DBFS_ADMIN_PASSWORD": "scale-out password",
             "DBFS_ADMIN_ACCESS_KEY_ID": ACCESS_KEY_ID,
             "DBFS_ADMIN_SECRET_ACCESS_KEY": SECRET_ACCESS_KEY,
         }
-        first.start(f"{serve} {first.address}", lambda: self.is_ready(first))
+        self.start_server(first)
         # The roles in an invitation depend on the machines that have joined, so concurrent joins would change them.
         for server in others:
-            invitation = wait_for("a token", lambda: first.run(f"{self.dbfs} invite --json"))
+            invitation = wait_for("a token", lambda: first.run(self.build, "invite", "--json"))
             server.env["DBFS_JOIN_TOKEN"] = json.loads(invitation)["token"]
-            server.start(f"{serve} {server.address} --join {first.address}", lambda host=server: self.is_ready(host))
-        wait_for("a healthy installation", lambda: first.run(f"{self.dbfs} status").startswith("healthy"))
+            self.start_server(server, "--join", first.address)
+        wait_for("a healthy installation", lambda: first.run(self.build, "status").startswith("healthy"))
         if not self.read_elections(self.servers):
             raise Failure("cannot count elections: the servers' logs do not name the first leader")
         for client in self.clients:
@@ -74,12 +71,14 @@ class Dbfs(System):
                 "DBFS_ACCESS_KEY_ID": ACCESS_KEY_ID,
                 "DBFS_SECRET_ACCESS_KEY": SECRET_ACCESS_KEY,
             }
-            client.mount(f"{self.dbfs} mount /admin mnt")
+            client.mount(self.build, "mount", "/admin", "mnt")
 
-    def is_ready(self, server: Host) -> bool:
-        return bool(server.run(f"{self.dbfs} server --data state --check && echo ready"))
+    def start_server(self, host: Machine, *flags: str) -> None:
+        server = [self.build, "server", "--data", "state"]
+        settings = ["--plain-http", "--disk", host.directory / "disk", "--address", host.address]
+        host.start(*server, *settings, *flags, is_ready=lambda: host.run(*server, "--check") is not None)
 
-    def read_elections(self, servers: list[Host]) -> set[str]:
+    def read_elections(self, servers: list[Machine]) -> set[str]:
         logs = [log for server in servers for log in server.directory.glob("state/logs/*")]
         lines = (line for log in logs for line in log.read_text(errors="replace").splitlines())
         return {line for line in lines if "this member is now the leader" in line}
@@ -101,10 +100,10 @@ class MooseFs(System):
             self.start_server(server, "mfschunkserver", settings)
         time.sleep(10)
         for client in self.clients:
-            client.mount(f"mfsmount mnt -f -H {master.address}")
+            client.mount("mfsmount", "mnt", "-f", "-H", master.address)
 
     @staticmethod
-    def start_server(host: Host, program: str, settings: str) -> None:
+    def start_server(host: Machine, program: str, settings: str) -> None:
         config = host.directory / "cfg"
         config.write_text(f"WORKING_USER = root\nWORKING_GROUP = root\nDATA_PATH = {host.directory}\n{settings}")
-        host.start(f"{program} -f -n -c {shlex.quote(str(config))} start")
+        host.spawn(program, "-f", "-n", "-c", config, "start")

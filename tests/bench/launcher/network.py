@@ -8,64 +8,29 @@ import ctypes
 import os
 import signal
 import subprocess
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Sequence
 from pathlib import Path
-from typing import TypeVar
 
-from launcher.commands import CommandFailure, Failure, run
+from launcher.commands import CommandFailure, Failure, defer_stop_signals, run, wait_for
+from launcher.host import Host
 
-T = TypeVar("T")
-
-STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-WAIT_SECONDS_MAX = 180
 CLONE_NEWNS = 0x0002_0000
 CLONE_NEWNET = 0x4000_0000
-
-
-def wait_for(subject: str, attempt: Callable[[], T]) -> T:
-    """Returns the first true result. A command that fails is retried."""
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    problem = ""
-    while time.monotonic() < deadline:
-        try:
-            if result := attempt():
-                return result
-        except CommandFailure as failure:
-            problem = f": {failure}"
-        time.sleep(0.5)
-    raise Failure(f"gave up waiting for {subject}{problem}")
-
-
-@contextlib.contextmanager
-def defer_stop_signals() -> Iterator[None]:
-    mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
-    try:
-        yield
-    finally:
-        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
 
 def read_namespace(process: int | str, kind: str) -> str:
     return os.readlink(f"/proc/{process}/ns/{kind}")
 
 
-class Host:
-    """A network namespace with its own host name. `directory` is the home and working directory of its commands."""
+class Machine(Host):
+    """A network namespace with its own host name."""
 
     def __init__(self, directory: Path, address: str) -> None:
-        self.name = directory.name
-        self.directory = directory
+        super().__init__(directory)
         self.address = address
-        self.mount_point = directory / "mnt"
         (directory / "disk").mkdir(parents=True)
-        # No profile of the user reaches the programs. DBFS__... configure the servers.
-        self.env = {name: value for name, value in os.environ.items() if name.startswith("DBFS__")}
-        self.env |= {name: os.environ[name] for name in ("PATH", "LANG") if name in os.environ}
-        self.env["HOME"] = str(directory)
         # This process keeps the namespaces alive.
         self.anchor = subprocess.Popen(["unshare", "-n", "-u", "sleep", "infinity"], start_new_session=True)
-        self.processes: list[subprocess.Popen[bytes]] = []
         # Set only while the anchor holds the namespace, because the kernel reuses the names of namespaces.
         self.namespace: str | None = None
 
@@ -76,42 +41,11 @@ class Host:
         run("ip", "link", "add", self.name, "type", "veth", "peer", "name", "eth0", "netns", str(self.anchor.pid))
         run("ip", "link", "set", self.name, "master", "br0", "up")
         run("tc", "qdisc", "add", "dev", self.name, *shape.split())
-        self.run(f"hostname {self.name} && ip link set lo up && ip addr add {self.address}/24 dev eth0")
-        self.run(f"ip link set eth0 up && tc qdisc add dev eth0 {shape}")
+        self.run("sh", "-c", f"hostname {self.name} && ip link set lo up && ip addr add {self.address}/24 dev eth0")
+        self.run("sh", "-c", f"ip link set eth0 up && tc qdisc add dev eth0 {shape}")
 
-    def wrap(self, script: str) -> list[str]:
-        return ["nsenter", "-t", str(self.anchor.pid), "-n", "-u", "sh", "-c", script]
-
-    def run(self, script: str) -> str:
-        """Returns the stdout of a shell script that must succeed."""
-        return run(*self.wrap(script), cwd=self.directory, env=self.env)
-
-    def spawn(self, script: str, output: Path) -> subprocess.Popen[bytes]:
-        """Starts a shell script in its own process group."""
-        with output.open("wb") as file:
-            process = subprocess.Popen(
-                self.wrap(script),
-                cwd=self.directory,
-                env=self.env,
-                stdin=subprocess.DEVNULL,
-                stdout=file,
-                stderr=file,
-                start_new_session=True,
-            )
-        self.processes.append(process)
-        return process
-
-    def start(self, command: str, is_ready: Callable[[], object] = lambda: True) -> None:
-        """Starts the host's server or mount."""
-        log = self.directory / "log"
-        process = self.spawn(f"exec {command}", log)
-        wait_for(self.name, lambda: process.poll() is not None or is_ready())
-        if process.returncode is not None:
-            raise CommandFailure(command, process.returncode, log.read_text(errors="replace"))
-
-    def mount(self, command: str) -> None:
-        self.mount_point.mkdir()
-        self.start(command, lambda: os.path.ismount(self.mount_point))
+    def wrap(self, command: Sequence[str | Path]) -> Sequence[str | Path]:
+        return ["nsenter", "-t", str(self.anchor.pid), "-n", "-u", *command]
 
     def read_received_bytes(self) -> int:
         lines = Path(f"/proc/{self.anchor.pid}/net/dev").read_text().splitlines()
@@ -132,7 +66,7 @@ class Host:
             with contextlib.suppress(CommandFailure):
                 run("ip", "link", "set", self.name, "down")
         # A new child may not have entered the namespace yet.
-        for child in self.processes:
+        for child in self.children:
             child.kill()
         killed: set[int] = set()
         while self.anchor.poll() is None and (found := self.find_processes() - killed):
@@ -149,7 +83,7 @@ class Network:
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
-        self.hosts: list[Host] = []
+        self.hosts: list[Machine] = []
         # `os.unshare` needs Python 3.12.
         if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET | CLONE_NEWNS) != 0:
             raise Failure(f"cannot create namespaces: {os.strerror(ctypes.get_errno())}")
@@ -157,9 +91,9 @@ class Network:
         run("ip", "link", "add", "br0", "type", "bridge")
         run("ip", "link", "set", "br0", "up")
 
-    def add_host(self, name: str, number: int, mbit: float) -> Host:
+    def add_host(self, name: str, number: int, mbit: float) -> Machine:
         with defer_stop_signals():
-            host = Host(self.directory / name, f"10.77.0.{number}")
+            host = Machine(self.directory / name, f"10.77.0.{number}")
             self.hosts.append(host)
         host.connect(mbit)
         return host
@@ -170,7 +104,7 @@ class Network:
             for host in self.hosts:
                 host.power_off()
             for host in self.hosts:
-                for process in (*host.processes, host.anchor):
+                for process in (*host.children, host.anchor):
                     process.wait()
                 with contextlib.suppress(CommandFailure):
                     run("umount", "-l", host.mount_point)

@@ -64,10 +64,10 @@ impl Contender {
         match self.system {
             System::Dbfs | System::DbfsSingle => systems::start_dbfs(&self.program, self.shape()),
             System::DbfsHttps => systems::start_dbfs_with_https(&self.program, self.shape()),
-            System::Minio => systems::start_minio(4, &[]),
-            System::MinioDurable => systems::start_distributed_minio(4),
-            System::Seaweedfs => systems::start_seaweedfs(2),
-            System::SeaweedfsDurable => systems::start_durable_seaweedfs(2),
+            System::Minio => systems::start_s3_peer("minio"),
+            System::MinioDurable => systems::start_s3_peer("minio-durable"),
+            System::Seaweedfs => systems::start_s3_peer("seaweedfs"),
+            System::SeaweedfsDurable => systems::start_s3_peer("seaweedfs-durable"),
         }
     }
 }

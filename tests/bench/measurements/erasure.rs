@@ -12,7 +12,7 @@ use dbfs_tests::{Installation, Shape, dbfs_binary, until};
 
 use crate::report::{format_ratios, median, print_table};
 use crate::run::Run;
-use crate::systems::{BUCKET, Server, print_version, run_rounds, s3_of, start_minio};
+use crate::systems::{BUCKET, Server, print_version, run_rounds, s3_of, start_s3_peer};
 use crate::workload::{Files, UniformFiles, time};
 
 const ROUNDS: usize = 3;
@@ -123,7 +123,7 @@ impl Setup {
     }
 
     fn minio(sources: &[(UniformFiles, Files)], is_degraded: bool) -> Self {
-        let s3 = start_minio(6, &[("MINIO_STORAGE_CLASS_STANDARD", "EC:2")]);
+        let s3 = start_s3_peer("minio-4+2");
         s3.wait_until_writable();
         let mut total = 0;
         for (UniformFiles { count, size }, files) in sources {

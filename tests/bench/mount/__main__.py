@@ -5,11 +5,8 @@ Each round starts every system anew, and only one system runs at a time. TMPDIR 
 
 import argparse
 import os
-import signal
 import statistics
-import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Collection
 from pathlib import Path
@@ -18,7 +15,8 @@ from typing import NamedTuple
 # For `launcher`.
 sys.path.append(str(Path(__file__).resolve().parent.parent))
 
-from launcher.commands import Failure, read_cpu_seconds, run
+from launcher.commands import exit_on_failure, read_cpu_seconds, run
+from launcher.host import LocalHost
 from launcher.mounts import Dbfs, LocalDisk, Peer, System, Unavailable
 from workloads import REPOSITORY, TREE_COMMIT, WORKLOADS, Input
 
@@ -35,8 +33,6 @@ TITLES = {
 }
 PEERS = {"default": ("moosefs", "seaweedfs"), "durable": ("moosefs-durable", "seaweedfs-durable")}
 MODES = ("exclusive", "write-back", "shared", "no-delegations")
-STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-FAILURES = (Failure, OSError, subprocess.TimeoutExpired)
 
 
 class Timing(NamedTuple):
@@ -113,18 +109,16 @@ def list_contenders(options: argparse.Namespace) -> list[Contender]:
     return contenders
 
 
-def create_system(contender: Contender, scratch: Path, options: argparse.Namespace) -> System:
+def create_system(contender: Contender, host: LocalHost, options: argparse.Namespace) -> System:
     name = contender.name
-    # A peer names its network namespace after the directory.
-    directory = scratch / f"{name}-{os.getpid()}"
     if name in PEERS["default"]:
-        return Peer(directory, name)
+        return Peer(host, name)
     if name in PEERS["durable"]:
-        return Peer(directory, name.removesuffix("-durable"), "--durable")
+        return Peer(host, name.removesuffix("-durable"), "--durable")
     if name in MODES:
         build = options.other_build if contender.is_other_build else options.build
-        return Dbfs(directory, build, *([] if name == "shared" else [f"--{name}"]))
-    return LocalDisk(directory)
+        return Dbfs(host, build, *([] if name == "shared" else [f"--{name}"]))
+    return LocalDisk(host)
 
 
 def run_workloads(system: System, selected: list[str], given: Input) -> dict[str, Timing]:
@@ -139,9 +133,10 @@ def run_workloads(system: System, selected: list[str], given: Input) -> dict[str
             system.remount()
         # Earlier writes must not count.
         os.sync()
-        cpu_before, begun = read_cpu_seconds(system.processes), time.monotonic()
+        processes = system.host.list_processes()
+        cpu_before, begun = read_cpu_seconds(processes), time.monotonic()
         output = run("sh", "-c", workload.script, cwd=system.root, env=given.env)
-        timing = Timing(time.monotonic() - begun, read_cpu_seconds(system.processes) - cpu_before)
+        timing = Timing(time.monotonic() - begun, read_cpu_seconds(processes) - cpu_before)
         if not workload.is_read_only:
             system.remount()
         workload.verify(system.root, given, output)
@@ -167,31 +162,18 @@ def measure(options: argparse.Namespace, scratch: Path) -> Results:
             if contender not in results:
                 continue
             print(f"round {number + 1}: {contender.title}", file=sys.stderr)
-            system = create_system(contender, scratch, options)
-            try:
-                version = system.start()
+            with LocalHost() as host:
+                system = create_system(contender, host, options)
+                try:
+                    version = system.start()
+                except Unavailable as reason:
+                    print(f"SKIPPED: {reason}", file=sys.stderr)
+                    del results[contender]
+                    continue
                 if number == 0:
                     print(f"{contender.title}: {version}")
                 results[contender].append(run_workloads(system, options.workloads, given))
-            except Unavailable as reason:
-                print(f"SKIPPED: {reason}", file=sys.stderr)
-                del results[contender]
-            except FAILURES:
-                print(system.read_log(), end="", file=sys.stderr)
-                raise
-            finally:
-                stop_uninterrupted(system)
     return results
-
-
-def stop_uninterrupted(system: System) -> None:
-    received: list[int] = []
-    handlers = [signal.signal(number, lambda number, _: received.append(number)) for number in STOP_SIGNALS]
-    system.stop()
-    for number, handler in zip(STOP_SIGNALS, handlers, strict=True):
-        signal.signal(number, handler)
-    if received:
-        raise KeyboardInterrupt
 
 
 def print_results(results: Results, options: argparse.Namespace) -> None:
@@ -236,17 +218,8 @@ def print_results(results: Results, options: argparse.Namespace) -> None:
 
 def main() -> None:
     options = parse_options()
-    for number in STOP_SIGNALS:
-        signal.signal(number, signal.default_int_handler)
-    scratch = Path(tempfile.mkdtemp(prefix="dbfs-"))
-    try:
-        print_results(measure(options, scratch), options)
-    except FAILURES as failure:
-        sys.exit(f"error: {failure}")
-    except KeyboardInterrupt:
-        sys.exit("interrupted")
-    finally:
-        run("rm", "-rf", "--one-file-system", scratch)
+    with exit_on_failure(), LocalHost() as scratch:
+        print_results(measure(options, scratch.directory), options)
 
 
 if __name__ == "__main__":

@@ -7,16 +7,20 @@ import argparse
 import contextlib
 import itertools
 import shutil
-import signal
 import statistics
 import sys
 import time
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from clients import Failure
-from systems import Dbfs, Etcd, Minio, System, Usage
-from workloads import Operation
+# For `launcher`.
+sys.path.append(str(Path(__file__).resolve().parent.parent))
+
+from launcher.commands import exit_on_failure
+from launcher.host import LocalHost
+from workloads import Operation, dbfs_operations, etcd_operations, minio_operations
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 # These untimed operations open connections, and get the mount its delegation.
@@ -30,8 +34,13 @@ NUMBERS = itertools.count()
 
 class Candidate(NamedTuple):
     title: str
-    kind: type[System]
-    program: str
+    start: Callable[[LocalHost], dict[str, Operation]]
+
+
+class Usage(NamedTuple):
+    cpu_nanos: int = 0
+    # Dirtied pages and direct writes.
+    disk_bytes: int = 0
 
 
 class Cost(NamedTuple):
@@ -66,18 +75,32 @@ def parse_options() -> argparse.Namespace:
 
 
 def find_candidates(options: argparse.Namespace) -> list[Candidate]:
-    candidates = [Candidate("DBFS", Dbfs, str(options.build.absolute()))]
+    candidates = [Candidate("DBFS", partial(dbfs_operations, program=options.build.absolute()))]
     if options.other_build:
-        candidates.append(Candidate("DBFS, other build", Dbfs, str(options.other_build.absolute())))
-    for peer in (Candidate("etcd", Etcd, "etcd"), Candidate("MinIO", Minio, "minio")):
-        if shutil.which(peer.program):
+        start = partial(dbfs_operations, program=options.other_build.absolute())
+        candidates.append(Candidate("DBFS, other build", start))
+    peers = {"etcd": Candidate("etcd", etcd_operations), "minio": Candidate("MinIO", minio_operations)}
+    for program, peer in peers.items():
+        if shutil.which(program):
             candidates.append(peer)
         else:
-            print(f"SKIPPED: {peer.program} is not in PATH", file=sys.stderr)
+            print(f"SKIPPED: {program} is not in PATH", file=sys.stderr)
     return candidates
 
 
-def measure_series(system: System, operation: Operation, count: int) -> Cost:
+def read_usage(host: LocalHost) -> dict[Path, Usage]:
+    """By thread, because the CPU time of a process has a resolution of only 10 ms."""
+    usage = {}
+    for process in host.list_processes():
+        for thread in Path(f"/proc/{process}/task").iterdir():
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                nanos = (thread / "schedstat").read_text().split()[0]
+                counters = dict(line.split(": ") for line in (thread / "io").read_text().splitlines())
+                usage[thread] = Usage(int(nanos), int(counters["write_bytes"]))
+    return usage
+
+
+def measure_series(host: LocalHost, operation: Operation, count: int) -> Cost:
     names = [f"n{next(NUMBERS)}" for _ in range(WARM_UP_COUNT + count)]
     if operation.prepare:
         for name in names:
@@ -85,14 +108,14 @@ def measure_series(system: System, operation: Operation, count: int) -> Cost:
     for name in names[:WARM_UP_COUNT]:
         operation.run(name)
     time.sleep(SETTLE_SECONDS)
-    before = system.read_usage()
+    before = read_usage(host)
     seconds = []
     for name in names[WARM_UP_COUNT:]:
         begun = time.perf_counter()
         operation.run(name)
         seconds.append(time.perf_counter() - begun)
     time.sleep(DEFERRAL_SECONDS)
-    threads = [(before.get(thread, Usage()), after) for thread, after in system.read_usage().items()]
+    threads = [(before.get(thread, Usage()), after) for thread, after in read_usage(host).items()]
     return Cost(
         millis=statistics.median(seconds) * 1e3,
         cpu_millis=sum(new.cpu_nanos - old.cpu_nanos for old, new in threads) / 1e6 / count,
@@ -108,11 +131,10 @@ def measure(options: argparse.Namespace) -> Results:
         first = number % len(candidates)
         for candidate in candidates[first:] + candidates[:first]:
             print(f"round {number + 1}: {candidate.title}", file=sys.stderr)
-            with contextlib.ExitStack() as stack:
-                system = candidate.kind(stack, candidate.program)
-                for title, operation in system.start().items():
+            with LocalHost() as host:
+                for title, operation in candidate.start(host).items():
                     rounds = results.setdefault(title, {}).setdefault(candidate.title, [])
-                    rounds.append(measure_series(system, operation, options.count))
+                    rounds.append(measure_series(host, operation, options.count))
     return results
 
 
@@ -128,14 +150,8 @@ def print_results(results: Results) -> None:
 
 def main() -> None:
     options = parse_options()
-    for number in (signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.default_int_handler)
-    try:
+    with exit_on_failure():
         print_results(measure(options))
-    except (Failure, OSError) as failure:
-        sys.exit(f"error: {failure}")
-    except KeyboardInterrupt:
-        sys.exit("interrupted")
 
 
 if __name__ == "__main__":

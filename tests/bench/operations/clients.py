@@ -10,18 +10,11 @@ import struct
 import time
 from enum import IntEnum
 from pathlib import Path
-from typing import NamedTuple
+
+from launcher.commands import Failure
+from launcher.installation import AccessKey
 
 TIMEOUT_SECONDS = 60
-
-
-class Failure(Exception):
-    """A request or a command failed."""
-
-
-class AccessKey(NamedTuple):
-    id: str
-    secret: str
 
 
 def connect_tls(address: str, ca: Path, protocol: str | None = None) -> ssl.SSLSocket:

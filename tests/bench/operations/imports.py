@@ -4,17 +4,21 @@ Every copy gets a new installation, and is repeated at once to measure a run wit
 """
 
 import argparse
-import contextlib
 import os
-import signal
 import statistics
 import sys
 import time
 from pathlib import Path
 from typing import NamedTuple
 
-from clients import AccessKey, Failure
-from systems import Dbfs, Minio
+# For `launcher`.
+sys.path.append(str(Path(__file__).resolve().parent.parent))
+
+from launcher.commands import exit_on_failure
+from launcher.host import LocalHost
+from launcher.installation import AccessKey, Installation
+from launcher.peers import S3_KEY
+from workloads import start_minio_with_bucket
 
 IMPORT = "dbfs import"
 TOOLS = [IMPORT, "rclone copy", "rclone copy --transfers 64 --checkers 64 --checksum"]
@@ -45,47 +49,45 @@ def define_remote(name: str, address: str, key: AccessKey) -> dict[str, str]:
     return {f"RCLONE_CONFIG_{name}_{setting}": value for setting, value in settings.items()}
 
 
-def fill(minio: Minio, workload: Workload) -> None:
+def fill(minio: LocalHost, address: str, workload: Workload) -> None:
     files = minio.directory / "files"
     files.mkdir()
     for number in range(workload.objects):
         (files / str(number)).write_bytes(os.urandom(workload.size))
-    minio.env |= define_remote("OLD", minio.address, minio.KEY)
+    minio.env |= define_remote("OLD", address, S3_KEY)
     minio.run("rclone", "move", "--transfers=16", "--s3-chunk-size=16M", files, "old:bench")
 
 
-def measure_copy(program: str, minio: Minio, tool: str) -> list[float]:
+def measure_copy(program: Path, source: str, tool: str) -> list[float]:
     """Returns the seconds of the first and the second run."""
-    with contextlib.ExitStack() as stack:
-        dbfs = Dbfs(stack, program)
-        address = dbfs.start_servers()["gateways"][0]["s3"].removeprefix("http://").rstrip("/")
-        dbfs.env |= define_remote("OLD", minio.address, minio.KEY) | define_remote("NEW", address, dbfs.create_key())
-        dbfs.env |= {"AWS_ACCESS_KEY_ID": minio.KEY.id, "AWS_SECRET_ACCESS_KEY": minio.KEY.secret}
-        dbfs.run(program, "bucket", "create", "bench")
+    with LocalHost() as host:
+        dbfs = Installation(host, program)
+        host.env |= define_remote("OLD", source, S3_KEY) | define_remote("NEW", dbfs.s3_address, dbfs.create_key())
+        host.env |= {"AWS_ACCESS_KEY_ID": S3_KEY.id, "AWS_SECRET_ACCESS_KEY": S3_KEY.secret}
+        dbfs.run("bucket", "create", "bench")
         command = [*tool.split(), "old:bench", "new:bench"]
         if tool == IMPORT:
-            command = [program, "import", "s3://bench", "/bench", "--endpoint-url", f"http://{minio.address}"]
+            command = [program, "import", "s3://bench", "/bench", "--endpoint-url", f"http://{source}"]
         seconds = []
         for _ in range(2):
             os.sync()
             begun = time.perf_counter()
-            dbfs.run(*command)
+            host.run(*command)
             seconds.append(time.perf_counter() - begun)
-        dbfs.run("rclone", "check", "old:bench", "new:bench")
+        host.run("rclone", "check", "old:bench", "new:bench")
         return seconds
 
 
-def measure(program: str, workload: Workload, rounds: int) -> None:
+def measure(program: Path, workload: Workload, rounds: int) -> None:
     results: dict[str, list[list[float]]] = {tool: [] for tool in TOOLS}
-    with contextlib.ExitStack() as stack:
-        minio = Minio(stack, "minio")
-        minio.start()
-        fill(minio, workload)
+    with LocalHost() as minio:
+        source = start_minio_with_bucket(minio).address
+        fill(minio, source, workload)
         for number in range(rounds):
             # Each round begins with a different tool.
             first = number % len(TOOLS)
             for tool in TOOLS[first:] + TOOLS[:first]:
-                results[tool].append(measure_copy(program, minio, tool))
+                results[tool].append(measure_copy(program, source, tool))
     for tool, runs in results.items():
         cells = [f"{statistics.median(it):.2f} ({min(it):.2f}-{max(it):.2f})" for it in zip(*runs, strict=True)]
         print(f"| {workload.objects} of {workload.title} | `{tool}` | {' | '.join(cells)} |", flush=True)
@@ -99,18 +101,12 @@ def main() -> None:
     options = parser.parse_args()
     if min(options.rounds, options.scale) <= 0:
         parser.error("--rounds and --scale must be above 0")
-    for number in (signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.default_int_handler)
     print("| Objects | Command | First run, s (range of the rounds) | Second run, s |")
     print("|---|---|---|---|")
-    try:
+    with exit_on_failure():
         for workload in WORKLOADS:
             if objects := round(workload.objects * options.scale):
-                measure(str(options.build.absolute()), workload._replace(objects=objects), options.rounds)
-    except (Failure, OSError) as failure:
-        sys.exit(f"error: {failure}")
-    except KeyboardInterrupt:
-        sys.exit("interrupted")
+                measure(options.build.absolute(), workload._replace(objects=objects), options.rounds)
 
 
 if __name__ == "__main__":

@@ -5,7 +5,11 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from clients import EtcdClient, Failure, RedisClient, S3Client
+from clients import EtcdClient, RedisClient, S3Client
+from launcher import peers
+from launcher.commands import Failure, wait_for
+from launcher.host import LocalHost
+from launcher.installation import Installation
 
 VALUE = "v" * 100
 SMALL = os.urandom(1 << 10)
@@ -48,3 +52,41 @@ def s3_operations(client: S3Client, bucket: str) -> dict[str, Operation]:
             raise Failure(f"{name} has the wrong content")
 
     return {"S3 PUT 100 KiB": Operation(put), "S3 GET 100 KiB": Operation(get, prepare=put)}
+
+
+def dbfs_operations(host: LocalHost, program: Path) -> dict[str, Operation]:
+    dbfs = Installation(host, program)
+
+    def find_shard_leader() -> str | None:
+        store = dbfs.query("kv", "info", "bench")
+        return store["shards"][0]["leader"] if store["state"] == "healthy" else None
+
+    dbfs.query("kv", "create", "bench", "--replicas", "3")
+    leader = wait_for("the store", find_shard_leader)
+    address = next(node["resp"] for node in dbfs.plan["clusters"][0]["nodes"] if node["name"] == leader)
+    key = dbfs.create_key("--kv", "bench")
+    redis = wait_for("the store's key", lambda: RedisClient(address, dbfs.data / "ca/ca.pem", key))
+    s3 = S3Client(dbfs.s3_address, dbfs.create_key())
+    dbfs.run("mkdir", "/admin/mount")
+    host.mount(program, "mount", "/admin/mount", host.mount_point)
+    return kv_operations(redis) | file_operations(host.mount_point) | s3_operations(s3, "admin")
+
+
+def etcd_operations(host: LocalHost) -> dict[str, Operation]:
+    etcd = peers.start_etcd(host, is_like_dbfs=True)
+    return kv_operations(wait_for("etcd", lambda: EtcdClient(etcd.addresses[0], etcd.certificate)))
+
+
+def minio_operations(host: LocalHost) -> dict[str, Operation]:
+    return s3_operations(start_minio_with_bucket(host), "bench")
+
+
+def start_minio_with_bucket(host: LocalHost) -> S3Client:
+    [address] = peers.start_minio(host).addresses
+
+    def create_bucket() -> S3Client:
+        client = S3Client(address, peers.S3_KEY)
+        client.send("PUT", "/bench")
+        return client
+
+    return wait_for("MinIO", create_bucket)

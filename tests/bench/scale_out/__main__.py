@@ -6,8 +6,6 @@ Each number of servers gets a new installation, and only one runs at a time. WOR
 import argparse
 import contextlib
 import os
-import signal
-import subprocess
 import sys
 import tempfile
 import time
@@ -18,16 +16,14 @@ from pathlib import Path
 # For `launcher`.
 sys.path.append(str(Path(__file__).resolve().parent.parent))
 
-from launcher.commands import Failure, run
+from launcher.commands import FAILURES, defer_stop_signals, exit_on_failure, run
 from launcher.links import Links
 from launcher.machines import Dbfs, System
-from launcher.network import STOP_SIGNALS, Network, defer_stop_signals
+from launcher.network import Network
 from options import SYSTEMS, parse_options
 from report import Column, print_table
 from timing import Result, time_repair, time_transfer
 from workloads import Input, plan_transfers
-
-FAILURES = (Failure, OSError, subprocess.TimeoutExpired)
 
 
 def measure_rows(system: System, given: Input, rows: set[str], columns: dict[int, Column]) -> None:
@@ -104,16 +100,11 @@ def print_results(columns: list[Column], options: argparse.Namespace) -> None:
 
 def main() -> None:
     options = parse_options(__doc__)
-    for number in STOP_SIGNALS:
-        signal.signal(number, signal.default_int_handler)
     scratch = Path(tempfile.mkdtemp(prefix="scale-", dir=os.environ.get("WORK"))).absolute()
     try:
-        columns = measure(options, scratch)
-        print_results(columns, options)
-    except FAILURES as failure:
-        sys.exit(f"error: {failure}")
-    except KeyboardInterrupt:
-        sys.exit("interrupted")
+        with exit_on_failure():
+            columns = measure(options, scratch)
+            print_results(columns, options)
     finally:
         if options.keep:
             print(f"The logs and the data are in {scratch}", file=sys.stderr)

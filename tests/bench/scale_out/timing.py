@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from launcher.commands import CommandFailure, Failure
 from launcher.machines import System
-from launcher.network import Host
+from launcher.network import Machine
 from workloads import MIB, Transfer
 
 # A row times out after this many seconds, or after SLOWDOWN_MAX times its duration at the limit if that is longer.
@@ -31,7 +31,7 @@ class Sample(NamedTuple):
     received_bytes: int
 
 
-def sample_traffic(hosts: list[Host]) -> Sample:
+def sample_traffic(hosts: list[Machine]) -> Sample:
     return Sample(time.monotonic(), sum(host.read_received_bytes() for host in hosts))
 
 
@@ -41,18 +41,22 @@ def read_busy_seconds() -> float:
     return (user + nice + system + irq + softirq) / os.sysconf("SC_CLK_TCK")
 
 
-def run_clients(clients: list[Host], transfer: Transfer, deadline: float) -> list[float]:
+def run_clients(clients: list[Machine], transfer: Transfer, deadline: float) -> list[float]:
     """Returns the times at which the clients finished, in ascending order. Fails only when all have ended."""
-    running = {host: host.spawn(transfer.script(i), host.directory / "output") for i, host in enumerate(clients)}
+    running = {
+        host: host.spawn("sh", "-c", transfer.script(number), output=host.directory / "output")
+        for number, host in enumerate(clients)
+    }
     ends = []
     failures = []
     while running and time.monotonic() < deadline:
         time.sleep(0.01)
         for host in [host for host, process in running.items() if process.poll() is not None]:
             ends.append(time.monotonic())
-            if status := running.pop(host).returncode:
+            process = running.pop(host)
+            if process.returncode:
                 output = (host.directory / "output").read_text(errors="replace")
-                failures.append(f"{host.name}: {CommandFailure(transfer.script(clients.index(host)), status, output)}")
+                failures.append(f"{host.name}: {CommandFailure(process.args, process.returncode, output)}")
     for host, process in running.items():
         os.killpg(process.pid, signal.SIGKILL)
         failures.append(f"{host.name} timed out")
@@ -80,7 +84,7 @@ def time_transfer(system: System, transfer: Transfer, clients: int) -> Result:
 def time_repair(system: System) -> Result:
     """Kills the last server. The repair is complete when the others have received as many bytes as it stored."""
     *survivors, victim = system.servers
-    lost = int(victim.run("du -s -B1 disk/dbfs-disk/*/chunks").split()[0])
+    lost = int(victim.run("sh", "-c", "du -s -B1 disk/dbfs-disk/*/chunks").split()[0])
     limit = system.links.limit_repair()
     timeout = max(REPAIR_SECONDS_MAX, SLOWDOWN_MAX * lost / limit)
     victim.power_off()

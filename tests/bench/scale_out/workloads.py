@@ -48,20 +48,21 @@ def plan_transfers(system: System, given: Input, clients: int) -> dict[str, Tran
 
 
 def plan_command_transfers(system: Dbfs, given: Input, clients: int) -> dict[str, Transfer]:
+    dbfs = shlex.quote(str(system.build))
     log = f"/admin/log{clients}"
     appended = given.size // 2 // clients
 
     def upload(client: int) -> str:
-        return f"{system.dbfs} upload -q {given.data} /admin/f{clients}-{client}"
+        return f"{dbfs} upload -q {given.data} /admin/f{clients}-{client}"
 
     def download(writer: int) -> str:
-        return f"{system.dbfs} download -q /admin/f{clients}-{writer} copy && cat copy | cmp - {given.data}"
+        return f"{dbfs} download -q /admin/f{clients}-{writer} copy && cat copy | cmp - {given.data}"
 
     def append(_client: int) -> str:
-        return f"head -c {appended} {given.lines} | {system.dbfs} append -q - {log}"
+        return f"head -c {appended} {given.lines} | {dbfs} append -q - {log}"
 
     def verify_log_size() -> None:
-        size = json.loads(system.clients[0].run(f"{system.dbfs} stat --json {log}"))["size"]
+        size = json.loads(system.clients[0].run(system.build, "stat", "--json", log))["size"]
         if size != clients * appended:
             raise Failure(f"{log} has {size} bytes instead of {clients * appended}")
 

@@ -1,58 +1,31 @@
-//! A three-member etcd cluster on loopback with default settings, and a client for its gRPC API.
+//! A client for the gRPC API of etcd.
 //!
 //! The messages declare only the fields of `etcdserverpb` that the client uses. Reads are linearizable by default.
 
-use std::process::{Command, Stdio};
-
-use dbfs_tests::{Foreground, eventually, own_ports, transient};
+use dbfs_tests::{eventually, transient};
 use prost::Message;
-use tempfile::TempDir;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 use tonic_prost::ProstCodec;
 
-const MEMBERS: u16 = 3;
+use crate::systems::Peer;
 
-pub(super) struct Cluster {
-    _members: Vec<Foreground>,
-    client_urls: Vec<String>,
-    _directory: TempDir,
-}
-
-impl Cluster {
-    pub(super) fn start() -> Self {
-        let (directory, first) = (tempfile::tempdir().unwrap(), own_ports(2 * u32::from(MEMBERS)));
-        let url = |offset: u16| format!("http://127.0.0.1:{}", first + offset);
-        let peers: Vec<String> = (0..MEMBERS).map(|member| format!("{member}={}", url(MEMBERS + member))).collect();
-        let start = |member: u16| {
-            let (name, client, peer) = (member.to_string(), url(member), url(MEMBERS + member));
-            let mut etcd = Command::new("etcd");
-            etcd.args(["--name", &name, "--initial-cluster", &peers.join(",")]);
-            etcd.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
-            etcd.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
-            etcd.arg("--data-dir").arg(directory.path().join(&name));
-            Foreground(etcd.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap())
-        };
-        let members = (0..MEMBERS).map(start).collect();
-        Self { _members: members, client_urls: (0..MEMBERS).map(url).collect(), _directory: directory }
-    }
-
-    /// Connects to the leader, or to a follower.
-    pub(super) async fn connect(&self, to_leader: bool) -> Client {
-        eventually("a leader of etcd", async || {
-            for url in &self.client_urls {
-                let mut client = Client(Grpc::new(transient(Endpoint::new(url.clone()).unwrap().connect().await)?));
-                let status: StatusResponse = transient(client.call("/etcdserverpb.Maintenance/Status", ()).await)?;
-                if status.leader != 0 && (status.header?.member_id == status.leader) == to_leader {
-                    return Some(client);
-                }
+/// Connects to the leader, or to a follower.
+pub(super) async fn connect(cluster: &Peer, to_leader: bool) -> Client {
+    eventually("a leader of etcd", async || {
+        for address in &cluster.addresses {
+            let endpoint = Endpoint::new(format!("http://{address}")).unwrap();
+            let mut client = Client(Grpc::new(transient(endpoint.connect().await)?));
+            let status: StatusResponse = transient(client.call("/etcdserverpb.Maintenance/Status", ()).await)?;
+            if status.leader != 0 && (status.header?.member_id == status.leader) == to_leader {
+                return Some(client);
             }
-            None
-        })
-        .await
-    }
+        }
+        None
+    })
+    .await
 }
 
 #[derive(Clone)]
