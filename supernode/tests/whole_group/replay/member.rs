@@ -47,12 +47,7 @@ impl Member {
         match event {
             Event::Command(bytes) => {
                 self.sequence += 1;
-                let at = CommandContext {
-                    index: LogIndex::new(self.sequence),
-                    sequence: self.sequence,
-                    epoch: Epoch::new(1),
-                    now: ClusterTime::from_millis(now_millis),
-                };
+                let at = context(self.sequence, now_millis);
                 step.reply = names_machine().apply(&tx, &at, decode(bytes))?.encode_to_vec();
             }
             Event::RaiseLevel(to) => {
@@ -75,6 +70,11 @@ impl Member {
         tx.commit()?;
         Ok(step)
     }
+}
+
+pub fn context(sequence: u64, now_millis: u64) -> CommandContext {
+    let now = ClusterTime::from_millis(now_millis);
+    CommandContext { index: LogIndex::new(sequence), sequence, epoch: Epoch::new(1), now }
 }
 
 /// The rows of each table, one per line.

@@ -2,8 +2,17 @@
 //!
 //! Members of two releases apply the same log during a rolling upgrade, and store refusals in their tables. The text of
 //! a refusal and the order of two checks are therefore replicated state. `tests/recordings/` has random logs with the
-//! replies and table digests of each release.
+//! replies and table digests of each release. The replies include recalls and the answers to retries, and the digests
+//! include the texts, actors and classes of audit records.
+//!
+//! The recording of a release never changes. An unreleased level N has `level-N.pb.gz`, which the release replaces with
+//! its own. After an intended change of that level, extend `generator/`, delete the file, and run:
+//!
+//! ```console
+//! $ DBFS_FIXTURE=level-N cargo test -p dbfs-supernode --test whole_group record_the_logs -- --ignored
+//! ```
 
+mod coverage;
 mod feed;
 mod generator;
 mod member;
@@ -14,12 +23,13 @@ use std::path::{Path, PathBuf};
 use consensus::Machine;
 use dbfs_supernode::names_machine;
 
-use generator::{Plan, generate};
-use member::replay;
+use coverage::declaration_of;
+use generator::{Plan, THEMES, explore, generate, lose_rights};
+use member::{decode, replay};
 use recording::Recording;
 
-/// The number of logs in a recording that begin at the release's own level.
-const LOGS_AT_LATEST_LEVEL: usize = 12;
+/// The level of the previous release.
+const PREVIOUS_LEVEL: u32 = 21;
 
 fn recordings() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/recordings")
@@ -45,18 +55,23 @@ fn random_log_gives_the_same_replies_and_tables_on_two_members() {
 
 /// Writes `tests/recordings/$DBFS_FIXTURE.pb.gz`.
 #[test]
-#[ignore = "writes the recording of a new release"]
+#[ignore = "writes a recording"]
 fn record_the_logs_of_this_release() {
-    let name = std::env::var("DBFS_FIXTURE").expect("DBFS_FIXTURE names the release");
-    let logs = plans(names_machine().level().get()).map(generate).collect();
-    Recording { logs }.write(&recordings().join(format!("{name}.pb.gz")));
+    let name = std::env::var("DBFS_FIXTURE").expect("DBFS_FIXTURE names the release or the level");
+    let level = names_machine().level().get();
+    let mut logs = vec![lose_rights(level)];
+    logs.extend(explore(plans(level)));
+    let commands = logs.iter().flat_map(|log| log.commands());
+    let declarations = commands.map(|(command, _)| declaration_of(&decode(command))).collect();
+    Recording { logs, level, declarations }.write(&recordings().join(format!("{name}.pb.gz")));
 }
 
-/// One short log from each earlier level, and longer ones at `last_level`.
+/// One log for each theme. Every third one begins at the previous release's level.
 fn plans(last_level: u32) -> impl Iterator<Item = Plan> {
-    let first_levels = (1..last_level).chain([last_level; LOGS_AT_LATEST_LEVEL]);
-    first_levels.zip(u64::from(last_level) * 1000..).map(move |(first_level, seed)| {
-        let commands = if first_level == last_level { 600 } else { 250 };
-        Plan { seed, first_level, last_level, commands }
+    (0..THEMES.len() as u64).map(move |number| Plan {
+        seed: u64::from(last_level) * 1000 + number,
+        first_level: if number % 3 == 2 { PREVIOUS_LEVEL } else { last_level },
+        last_level,
+        commands: 400,
     })
 }

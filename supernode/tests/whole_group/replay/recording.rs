@@ -14,6 +14,24 @@ use prost::{Message, Oneof};
 pub struct Recording {
     #[prost(message, repeated, tag = "1")]
     pub logs: Vec<Log>,
+    /// The latest level of the build that has recorded. 0 up to 0.4.0.
+    #[prost(uint32, tag = "2")]
+    pub level: u32,
+    /// One for each command of the logs, in order. Empty up to 0.4.0.
+    #[prost(message, repeated, tag = "3")]
+    pub declarations: Vec<Declaration>,
+}
+
+/// The properties of a command that no reply or table shows. A level below the previous release's counts as that one.
+#[derive(PartialEq, Message)]
+pub struct Declaration {
+    #[prost(string, tag = "1")]
+    pub space_use: String,
+    #[prost(uint32, tag = "2")]
+    pub level: u32,
+    /// The level without the fields that all commands share, which would hide it.
+    #[prost(uint32, tag = "3")]
+    pub level_of_body: u32,
 }
 
 /// The history of a group, which begins with empty tables at the first feature level.
@@ -52,6 +70,16 @@ pub enum Event {
     Rebuild(String),
     #[prost(message, tag = "5")]
     Checkpoint(()),
+}
+
+impl Log {
+    /// Each encoded command, with its encoded reply.
+    pub fn commands(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        self.steps.iter().filter_map(|step| match &step.event {
+            Some(Event::Command(command)) => Some((command.as_slice(), step.reply.as_slice())),
+            _ => None,
+        })
+    }
 }
 
 impl Recording {

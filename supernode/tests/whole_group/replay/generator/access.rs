@@ -7,8 +7,8 @@ use proto::names_log::v1::command::Body;
 use super::draw::{Draw, USERS};
 use super::{buckets, files};
 
-const KEY_ID_MIN: u64 = 0x0ACC_E500_0000_0000;
-const GROUP: &str = "staff";
+pub const KEY_ID_MIN: u64 = 0x0ACC_E500_0000_0000;
+pub const GROUP: &str = "staff";
 
 /// The first of [`USERS`] is the administrator.
 pub fn create_user(draw: &Draw, name: &str) -> Body {
@@ -68,6 +68,7 @@ fn share(draw: &Draw) -> Change {
             lifetime_millis: draw.maybe(15, || draw.span_millis()),
             key_id,
             secret: secret.into(),
+            name: draw.maybe(20, || "key".to_owned()).unwrap_or_default(),
             ..Default::default()
         }),
         3..5 => Change::CreateShare(log::CreateShare {
@@ -78,10 +79,11 @@ fn share(draw: &Draw) -> Change {
             key_id,
             key_secret: secret.into(),
             explicit_lifetime: draw.chance(30),
-            ..Default::default()
+            max_downloads: draw.maybe(15, || 2),
+            password_hash: draw.maybe(15, || "hash".to_owned()).unwrap_or_default(),
         }),
         5 => {
-            let id = draw.id("SELECT key_id FROM access_keys", []);
+            let id = draw.id(draw.one_of(["SELECT key_id FROM access_keys", "SELECT key_id FROM shares"]), []);
             draw.one_of([Change::RevokeKey(id), Change::RevokeShare(id), Change::CountDownload(id)])
         }
         _ => {

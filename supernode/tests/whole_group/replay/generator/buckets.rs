@@ -40,6 +40,7 @@ pub fn configure(draw: &Draw) -> Body {
         public: draw.maybe(4, || draw.chance(50)),
         snapshots: draw.maybe(4, || SnapshotSchedule { hourly: 1, ..Default::default() }),
         erasure: draw.maybe(3, || Code { data: 2, parity: draw.one_of(0..2) }),
+        changes: draw.maybe(30, || true),
         accept_lower_tolerance: draw.maybe(2, || true),
         ..Default::default()
     };

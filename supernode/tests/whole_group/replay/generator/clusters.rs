@@ -2,7 +2,7 @@
 
 use prost::Message;
 use prost::bytes::Bytes;
-use proto::backup::v1::{Origin, StoredVersion, Versions};
+use proto::backup::v1::{BackupRecord, Origin, StoredVersion, Versions};
 use proto::loss::v1::Holder;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_replication::Change;
@@ -51,19 +51,43 @@ pub fn replicate(draw: &Draw) -> Body {
         0 if draw.chance(30) => Body::RetireCluster(log::RetireCluster { caller, name: "beta".to_owned() }),
         0 => Body::SettleRetired(log::SettleRetired { limit: 5 }),
         1 => Body::ReleasesRecorded(log::ReleasesRecorded { cluster_id, sequence: draw.below(5) }),
-        2..4 => {
-            let bucket = draw.bucket().to_owned();
-            let policy =
-                log::SetClusterPolicy { bucket, clusters: Some(draw.one_of(1..3)), sync: Some(draw.chance(40)) };
-            let change = if draw.chance(85) { Change::Policy(policy) } else { Change::Drain("beta".to_owned()) };
-            Body::ChangeReplication(log::ChangeReplication { caller, change: Some(change) })
-        }
+        2..4 => Body::ChangeReplication(log::ChangeReplication { caller, change: Some(replication_change(draw)) }),
         4..8 => {
             let verdicts = Vec::from_iter(draw.maybe(20, verdict));
             Body::PlanCopies(log::PlanCopies { conditions: CLUSTERS.map(condition).into(), scan_limit: 100, verdicts })
         }
         _ => Body::LeaseCopies(log::LeaseCopies { cluster_id, running: Vec::new() }),
     }
+}
+
+fn replication_change(draw: &Draw) -> Change {
+    let beta = "beta".to_owned();
+    match draw.below(12) {
+        0 => Change::Drain(beta),
+        1 => Change::CancelDrain(beta),
+        2 => Change::RetireDrained(beta),
+        3 => Change::BytesPerSecondMax(draw.one_of([0, 1, 1 << 20])),
+        4 => Change::Link(log::LinkClusters { first: "alpha".to_owned(), second: beta, unlink: draw.chance(30) }),
+        _ => Change::Policy(log::SetClusterPolicy {
+            bucket: draw.bucket().to_owned(),
+            clusters: Some(draw.one_of(1..3)),
+            sync: Some(draw.chance(40)),
+        }),
+    }
+}
+
+/// Reports of clusters and backups, which need no rebuild of the names group.
+pub fn report(draw: &Draw) -> Body {
+    let backup = BackupRecord { path: draw.one_of(["a", "b"]).to_owned(), ..Default::default() };
+    let step = match draw.below(12) {
+        0..3 => return register(draw.one_of(CLUSTERS)),
+        3..7 => Step::RecordBackup(backup),
+        7..9 => Step::ForgetBackup(backup),
+        9 => Step::ClusterTimeline(draw.below(3)),
+        10 => Step::TrialTimeline(draw.below(3)),
+        _ => Step::ClusterDiverged(log::Done {}),
+    };
+    Body::Recovery(log::Recovery { cluster_id: id(draw), step: Some(step) })
 }
 
 fn blob(draw: &Draw) -> u64 {

@@ -11,7 +11,7 @@ pub fn make_directory(draw: &Draw) -> Body {
         path: draw.path.clone(),
         wall_millis: draw.wall_millis(),
         metadata: draw.metadata(),
-        ..Default::default()
+        existing: draw.maybe(25, || draw.one_of(1..3)).unwrap_or_default(),
     })
 }
 
@@ -46,8 +46,8 @@ pub fn delete(draw: &Draw) -> Body {
         trash_keep_millis: draw.span_millis(),
         wall_millis: draw.one_of([0, draw.wall_millis()]),
         permanent: draw.chance(20),
+        part_of: draw.maybe(10, || draw.directory_in(draw.bucket())).unwrap_or_default(),
         path,
-        ..Default::default()
     })
 }
 
@@ -95,10 +95,11 @@ pub fn purge(draw: &Draw) -> Body {
         let purge = draw.maybe(40, || log::PurgeForDisks {
             bucket_id: draw.id("SELECT bucket_id FROM buckets WHERE name = ?1", [draw.bucket()]),
             bytes: draw.one_of([1, 1000]),
-            scope: String::new(),
+            scope: draw.maybe(30, || draw.directory_in(draw.bucket())).unwrap_or_default(),
             wall_millis: draw.wall_millis(),
         });
-        return Body::ExpireTrash(log::ExpireTrash { limit: draw.one_of([2, 1000]), purge, ..Default::default() });
+        let trash_keep_millis = draw.maybe(40, || draw.span_millis());
+        return Body::ExpireTrash(log::ExpireTrash { limit: draw.one_of([2, 1000]), purge, trash_keep_millis });
     }
     let (id, path) = trash_item(draw);
     Body::EmptyTrash(log::EmptyTrash {

@@ -9,14 +9,21 @@ mod clusters;
 mod delegations;
 mod draw;
 mod events;
+mod explore;
 mod files;
+mod lost_rights;
 mod machines;
 mod mounts;
 mod objects;
 mod patches;
 mod phase;
+mod sso;
 mod stores;
+mod tiers;
+mod upkeep;
 mod uploads;
+
+use std::collections::BTreeSet;
 
 use consensus::Machine;
 use dbfs_supernode::names_machine;
@@ -28,11 +35,13 @@ use proto::names_log::v1::reply::Body as Reply;
 use super::member::{Member, decode, describe};
 use super::recording::{Event, Log, Step};
 use draw::Draw;
+pub use explore::explore;
+pub use lost_rights::lose_rights;
 
 const COMMANDS_PER_CHECKPOINT: u64 = 25;
 const COMMANDS_PER_PHASE: u64 = 25;
 
-type Kind = fn(&Draw) -> Body;
+pub type Kind = fn(&Draw) -> Body;
 
 /// The kinds of commands, with their weights.
 const KINDS: &[(usize, Kind)] = &[
@@ -62,10 +71,14 @@ const KINDS: &[(usize, Kind)] = &[
     (6, events::change),
     (6, machines::change),
     (5, stores::change),
+    (1, clusters::report),
+    (2, sso::change),
+    (2, tiers::change),
+    (2, upkeep::change),
 ];
 
 /// Each log draws about half of its commands from one theme, so that it reaches states that take several steps.
-const THEMES: [&[Kind]; 8] = [
+pub const THEMES: [&[Kind]; 9] = [
     &[phase::expired_lease, phase::expired_lease, phase::expired_lease, mounts::change],
     &[files::restore, files::restore, files::delete_tree, files::purge, uploads::put],
     &[mounts::change, mounts::change, mounts::register],
@@ -74,6 +87,7 @@ const THEMES: [&[Kind]; 8] = [
     &[clusters::recover, clusters::lose, uploads::publish],
     &[files::rename, files::restore, files::delete_tree, uploads::put],
     &[patches::edit, patches::edit, patches::fold, mounts::change, uploads::put],
+    &[delegations::hold, uploads::put, access::change],
 ];
 
 #[derive(Clone, Copy)]
@@ -86,10 +100,9 @@ pub struct Plan {
 }
 
 pub fn generate(plan: Plan) -> Log {
-    let mut generator =
-        Generator { plan, draw: Draw::new(plan.seed, Member::new()), steps: Vec::new(), obstacle_percent: 0 };
+    let mut generator = Generator::new(plan);
     generator.run();
-    Log { name: format!("seed {}", plan.seed), steps: generator.steps }
+    generator.into_log()
 }
 
 struct Generator {
@@ -97,9 +110,19 @@ struct Generator {
     draw: Draw,
     steps: Vec<Step>,
     obstacle_percent: u64,
+    /// The outcomes that `explore.rs` has added so far. `None` if it adds none.
+    outcomes: Option<BTreeSet<String>>,
 }
 
 impl Generator {
+    fn new(plan: Plan) -> Self {
+        Self { plan, draw: Draw::new(plan.seed, Member::new()), steps: Vec::new(), obstacle_percent: 0, outcomes: None }
+    }
+
+    fn into_log(self) -> Log {
+        Log { name: format!("seed {}", self.plan.seed), steps: self.steps }
+    }
+
     fn run(&mut self) {
         let Plan { first_level, last_level, commands, .. } = self.plan;
         self.record(&Event::RaiseLevel(first_level));
@@ -124,6 +147,7 @@ impl Generator {
             if number.is_multiple_of(COMMANDS_PER_PHASE) {
                 self.begin_phase();
             }
+            self.propose_new_outcome();
             let retry = self.draw.maybe(4, || self.draw.choose(proposed.iter().rev().take(40)).cloned()).flatten();
             let command = retry.unwrap_or_else(|| self.next_command(&kinds));
             self.propose(&command);
@@ -146,18 +170,22 @@ impl Generator {
 
     fn next_command(&mut self, kinds: &[Kind]) -> log::Command {
         self.draw.advance();
+        let level_max = if self.draw.chance(2) { self.plan.last_level } else { self.draw.member.level };
+        self.draw_command(kinds, level_max, 10)
+    }
+
+    fn draw_command(&self, kinds: &[Kind], level_max: u32, keyed_percent: u64) -> log::Command {
         let draw = &self.draw;
-        let level_max = if draw.chance(2) { self.plan.last_level } else { draw.member.level };
         loop {
             let command = log::Command {
                 body: Some(kinds[draw.below(kinds.len() as u64) as usize](draw)),
-                dedupe: draw.maybe(10, || log::Dedupe {
+                dedupe: draw.maybe(keyed_percent, || log::Dedupe {
                     user_id: 1,
                     key: draw.idempotency_key(),
                     key_born_millis: draw.key_born_millis(),
                     command_digest: draw.digest(),
                     request_digest: if draw.member.level >= 20 { draw.digest() } else { Default::default() },
-                    rpc_reply: None,
+                    rpc_reply: (draw.member.level >= 20 && draw.chance(50)).then(|| vec![8, 1].into()),
                 }),
                 entries_per_user_max: draw.maybe(self.obstacle_percent, || draw.owner_entries() + draw.below(3)),
                 buckets_per_user_max: draw.maybe(5, || 1),
@@ -170,11 +198,12 @@ impl Generator {
         }
     }
 
-    fn propose(&mut self, command: &log::Command) {
+    fn propose(&mut self, command: &log::Command) -> log::Reply {
         let reply: log::Reply = decode(&self.record(&Event::Command(command.encode_to_vec())).reply);
-        if let Some(Reply::Reserved(ids)) = reply.body {
+        if let Some(Reply::Reserved(ids)) = &reply.body {
             self.draw.reserved_uploads.replace(ids.first..ids.last + 1);
         }
+        reply
     }
 
     fn record(&mut self, event: &Event) -> &Step {

@@ -50,7 +50,7 @@ pub fn register(draw: &Draw) -> Body {
                 mount_id: known.id,
                 step,
                 mount: Some(known.description),
-                ..Default::default()
+                closed_removals: Vec::from_iter(draw.maybe(15, || 1)),
             })
         }
         _ => Change::Register(wire::RegisterRequest {
@@ -81,6 +81,7 @@ fn description(draw: &Draw) -> wire::MountDescription {
         host: draw.unless_fault("host", "\n").to_owned(),
         unsaved: draw.maybe(5, Default::default),
         lock,
+        lock_epoch: draw.chance(3).into(),
         ..Default::default()
     }
 }
@@ -147,6 +148,7 @@ fn target(draw: &Draw) -> Option<wire::Target> {
             changed_nanos: draw.one_of([0, 7]),
             modified_nanos: 0,
             lineage: draw.below(2),
+            is_incomplete: draw.chance(3),
             ..Default::default()
         }),
         if_absent: draw.chance(15),
@@ -155,6 +157,7 @@ fn target(draw: &Draw) -> Option<wire::Target> {
         conflict_path: draw.maybe(70, || draw.path_near(path)).unwrap_or_default(),
         replaced: disposal(draw, path),
         continued_version: draw.maybe(25, || draw.version_at(path)).unwrap_or_default(),
+        lock_epoch: draw.chance(2).into(),
         seen: seen(draw),
         expected: expected(draw, path),
         ..Default::default()
@@ -175,7 +178,7 @@ fn lock(draw: &Draw, path: &str) -> wire::SetLock {
         place: own_place(draw, path),
         number: number(draw, path),
         mode: draw.one_of([0, 1, 1, 2, 2]),
-        new_epoch: 0,
+        new_epoch: draw.chance(10).into(),
     }
 }
 
@@ -213,7 +216,7 @@ fn action(draw: &Draw) -> Action {
             number,
             set: metadata,
             remove: vec!["note".to_owned()],
-            incomplete_digest: Default::default(),
+            incomplete_digest: draw.maybe(10, || draw.digest()).unwrap_or_default(),
         }),
         15 => Action::SetTarget(wire::SetTarget { upload_id: upload_of_mount(draw), target: target(draw), metadata }),
         _ => Action::SetLock(lock(draw, path)),
@@ -230,7 +233,7 @@ pub fn change_files(draw: &Draw, in_place: bool, action: fn(&Draw) -> Action) ->
     let changes = draw.batch(|| wire::Change {
         time_nanos: nanos(draw.wall_millis()) + 1,
         action: Some(action(draw)),
-        lock_epoch: 0,
+        lock_epoch: draw.chance(2).into(),
     });
     Body::ChangeFiles(log::ChangeFiles {
         caller: mount.caller,

@@ -161,6 +161,7 @@ fn change_bucket(draw: &Draw) -> s3::Change {
         }),
         _ => draw.one_of([
             Action::SetBucketTags(s3::Tags { tags: tags(draw) }),
+            Action::RememberImports(draw.digest()),
             Action::SetCors(s3::CorsRules::default()),
             Action::SetLifecycle(s3::LifecycleRules::default()),
             Action::SetPublicAccessBlock(s3::SetPublicAccessBlock::default()),

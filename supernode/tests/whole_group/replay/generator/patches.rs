@@ -56,6 +56,6 @@ pub fn fold(draw: &Draw) -> Body {
     Body::LeaseFolds(log::LeaseFolds {
         cluster_id: clusters::id(draw),
         running: Vec::from_iter(draw.maybe(70, || draw.id("SELECT upload_id FROM folds", []))),
-        begun: vec![log::PatchPosition { chain_id, sequence: 0, is_postponed: false }],
+        begun: vec![log::PatchPosition { chain_id, sequence: 0, is_postponed: draw.chance(10) }],
     })
 }

@@ -130,8 +130,9 @@ pub fn publish(draw: &Draw) -> Body {
 
 pub fn maintain(draw: &Draw) -> Body {
     let cluster_id = clusters::id(draw);
-    let caller = draw.caller(&draw.path);
     let upload_id = open_id(draw);
+    let opener: Option<u64> = draw.row("SELECT user_id FROM uploads WHERE upload_id = ?1", [upload_id as i64]);
+    let caller = opener.filter(|_| draw.chance(70)).map_or_else(|| draw.caller(&draw.path), |user| draw.login(user));
     match draw.below(12) {
         0..2 => {
             let opening = draw.maybe(30, || opening(draw)).flatten();
