@@ -2,6 +2,9 @@
 //!
 //! `rolling_upgrade.rs` tests the upgrade of a running installation.
 
+mod killed;
+mod members;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -76,10 +79,11 @@ pub(crate) fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("tests/fixtures")
 }
 
-/// The fixtures of the releases that servers open.
+/// The fixtures of the releases that servers open, without those of killed servers.
 pub(crate) fn released_fixtures() -> Vec<PathBuf> {
     let all = std::fs::read_dir(fixtures()).unwrap().map(|entry| entry.unwrap().path());
-    let found: Vec<_> = all.filter(|archive| archive.is_file() && !archive.ends_with(PRE_RELEASE)).collect();
+    let mut found: Vec<_> = all.filter(|archive| archive.is_file() && !archive.ends_with(PRE_RELEASE)).collect();
+    found.retain(|archive| !archive.to_str().unwrap().ends_with(killed::SUFFIX));
     assert!(!found.is_empty());
     found
 }
@@ -205,15 +209,18 @@ fn write_the_data_of_this_release() {
     if caller.run(["import", "--help"]).code == 0 {
         edits_fixture::write(&installation);
     }
-    stop_and_pack(&installation, &archive);
+    stop(&installation);
+    pack(&data, &archive);
 }
 
-fn stop_and_pack(installation: &Installation, archive: &Path) {
-    let data = installation.data();
-    let place = data.to_str().unwrap();
-    installation.run(["down", "--data", place]).ok();
+fn stop(installation: &Installation) {
+    installation.run(["down", "--data", installation.data().to_str().unwrap()]).ok();
     until("all processes to exit", || installation.processes.iter().all(|process| !process.is_running()).then_some(()));
-    replace(&data, place, PLACE);
+}
+
+fn pack(data: &Path, archive: &Path) {
+    let place = data.to_str().unwrap();
+    replace(data, place, PLACE);
     tar(&["-C", place, "--exclude=ballast", "--exclude=logs", "-czf", archive.to_str().unwrap(), "."]);
 }
 
@@ -404,6 +411,7 @@ fn read_fixture(archive: &Path) {
     unpack(archive, &data);
     let has_cache = has_cache(&data);
     move_to_own_ports(&data);
+    members::serve_without_one_voter(&mut installation);
     let mut up = installation.command();
     up.args(["up", "--detach", "--data", place]).envs(KEEP_CACHE);
     if data.join(PROTECTED_LINK_FILE).exists() {
@@ -414,6 +422,8 @@ fn read_fixture(archive: &Path) {
     check_coded(&mut installation);
     edits_fixture::check(&installation);
     team_fixture::check(&installation);
+    // The dropped store has been restored, so all shards run.
+    members::replay_logs(&mut installation);
     let (source, copy) = (installation.scratch().join("source"), installation.scratch().join("copy"));
     let check = |path: &str, length, seed| {
         let digest = write_generated(&source, length, seed);
