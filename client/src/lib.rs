@@ -54,7 +54,6 @@ pub mod backup;
 pub mod buckets;
 pub mod changes;
 pub mod copy;
-mod deprecated;
 pub mod erasure;
 pub mod gateway;
 pub mod health;
@@ -73,8 +72,6 @@ pub mod versions;
 pub mod webhooks;
 
 pub use client::Client;
-#[allow(deprecated, reason = "kept for existing callers")]
-pub use deprecated::{ProgressNow, update};
 pub use error::{BadCopy, Error, kind_of_io};
 pub use progress::{Progress, ProgressSnapshot};
 pub use proto::error::ErrorCode;

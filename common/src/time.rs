@@ -4,8 +4,6 @@
 //! several processes must agree on use [`ClusterTime`]. Wall time is only for people, in listings, logs and
 //! certificates.
 
-mod deprecated;
-
 use std::future::Future;
 use std::ops::Add;
 use std::pin::Pin;
@@ -13,9 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-
-#[allow(deprecated, reason = "kept for existing callers")]
-pub use deprecated::{Moment, TimeSource};
 
 /// A point on one process's monotonic clock. Not comparable between processes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]

@@ -69,12 +69,6 @@ pub fn client_builder() -> ConfigBuilder<ClientConfig, WantsVerifier> {
 
 const SUPPORTS_VERSIONS: &str = "aws-lc-rs supports the default TLS versions";
 
-/// Makes [`provider`] the default of the process. DBFS does not need this; it remains for applications that call it.
-pub fn install_provider() {
-    // An error means that a provider is installed already.
-    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-}
-
 /// A process's own certificate and key, and the authorities that it trusts.
 #[derive(Clone)]
 pub struct Identity {

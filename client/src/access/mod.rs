@@ -20,7 +20,6 @@ pub use status::AccessStatus;
 
 use common::path::RemotePath;
 
-pub use crate::buckets::{BucketConfig as BucketChange, BucketDetails};
 use crate::client::Client;
 use crate::error::Error;
 pub use crate::model::KeyCredentials;

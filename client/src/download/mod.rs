@@ -13,7 +13,6 @@ mod by_chunk;
 mod by_span;
 mod by_ticket;
 mod cached;
-mod deprecated;
 mod digests;
 mod direct;
 mod fetch;
@@ -48,8 +47,6 @@ use proto::access_rule::local::new_file_mode;
 use proto::names::v1::ResolveReply;
 
 pub(crate) use base::BaseVersion;
-#[allow(deprecated, reason = "kept for existing callers")]
-pub use deprecated::leftover_parts;
 pub(crate) use fetch::{CopyReader, collect_frames};
 pub(crate) use location::locate;
 pub use location::{Location, Source};

@@ -80,7 +80,7 @@ enum PartFileState {
 }
 
 /// The file name prefix that all part files for the target `name` share.
-pub(super) fn stem(name: &OsStr) -> OsString {
+fn stem(name: &OsStr) -> OsString {
     let bytes = name.as_bytes();
     let mut stem = b".".to_vec();
     if bytes.len() <= STEM_BYTES_MAX {

@@ -22,8 +22,6 @@ mod trash;
 mod tree;
 mod user;
 
-#[allow(deprecated, reason = "kept for existing callers")]
-pub use crate::deprecated::NodeCondition;
 pub use crate::model::{
     ClusterState, DiskInfo, DiskMoves, Durability, Entry, EntryKind, Evenness, GroupState, Installation, Load, Member,
     NodeInfo, NodeState, Repair, RepairStep, Replication, VotePolicy,

@@ -12,7 +12,6 @@ mod certainty;
 mod commands;
 mod conflicts;
 mod copies;
-mod deprecated;
 mod download;
 mod drafts;
 mod erasure;

@@ -9,7 +9,8 @@
 use std::time::Duration;
 
 use cli::output::failure::Failure;
-use client::access::{BucketChange, BucketDetails, GrantKind, Grantee, Rights};
+use client::access::{GrantKind, Grantee, Rights};
+use client::buckets::{BucketConfig, BucketDetails};
 use client::names::{Role, User};
 use common::units::ByteCount;
 use proto::erasure::Code;
@@ -148,7 +149,7 @@ impl<'a> Accounts<'a> {
                 BucketSettings { forbids_links: true, public_access_block, ..BucketSettings::default() }
             }
         };
-        let (existing, mut change) = (self.bucket(name), BucketChange::default());
+        let (existing, mut change) = (self.bucket(name), BucketConfig::default());
         let (is_empty, link_max_age) =
             (existing.is_none_or(|found| found.used.get() == 0), existing.and_then(|found| found.link_max_age));
         change.trash_strict = (!settings.purges_trash).then_some(true);
@@ -353,11 +354,11 @@ impl<'a> Accounts<'a> {
         Ok((rows, is_complete))
     }
 
-    fn update_bucket(&self, name: &str, fill: impl FnOnce(&mut BucketChange)) -> Result<(), Failure> {
+    fn update_bucket(&self, name: &str, fill: impl FnOnce(&mut BucketConfig)) -> Result<(), Failure> {
         if self.is_store(name) {
             return Ok(());
         }
-        let mut change = BucketChange::default();
+        let mut change = BucketConfig::default();
         fill(&mut change);
         self.apply_change(&format!("bucket {name}"), self.target.client.update_bucket(name, change))
     }

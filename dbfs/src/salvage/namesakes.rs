@@ -6,7 +6,8 @@
 use std::collections::BTreeSet;
 
 use cli::output::failure::Failure;
-use client::access::{BucketDetails, Grantee, Rights};
+use client::access::{Grantee, Rights};
+use client::buckets::BucketDetails;
 use client::names::{ListOptions, SsoIdentities};
 use common::path::RemotePath;
 use proto::error::ErrorCode;

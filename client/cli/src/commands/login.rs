@@ -49,7 +49,7 @@ pub struct Args {
     #[arg(long, value_name = "FLOW", ignore_case = true, conflicts_with = "password_stdin")]
     sso_flow: Option<Flow>,
     /// The expected CA fingerprint. The login continues without a prompt if it matches, and fails otherwise
-    #[arg(long, alias = "fingerprint", value_name = "HEX")]
+    #[arg(long, value_name = "HEX")]
     ca_fingerprint: Option<String>,
     /// The name of the profile to write (default: the host name)
     #[arg(long = "as", value_name = "NAME")]

@@ -2,7 +2,8 @@
 //! instead of the change. The servers check everything again.
 
 use client::Client;
-use client::access::{BucketDetails, Group};
+use client::access::Group;
+use client::buckets::BucketDetails;
 use client::names::{Role, User};
 use proto::error::ErrorCode;
 use serde_json::json;
