@@ -68,18 +68,6 @@ impl From<wire::Policy> for TierPolicy {
     }
 }
 
-/// A change to a [`TierPolicy`]. Fields that are `None` stay unchanged.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
-pub struct TierPolicyChange {
-    /// The tier's name. `Some(None)` stops using the current tier, and copies the data back to the nodes.
-    pub tier: Option<Option<String>>,
-    /// The initial mode is [`TierMode::Mirror`].
-    pub mode: Option<TierMode>,
-    /// Only for [`TierMode::Move`]. The initial delay is 0.
-    pub after: Option<Duration>,
-}
-
 /// The status of a tier. The figures are summed over the clusters that report to the supernodes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
@@ -261,7 +249,7 @@ impl Client {
         }))
     }
 
-    pub(crate) async fn change_tiers(&self, change: Change, dry_run: bool) -> Result<(), Error> {
+    async fn change_tiers(&self, change: Change, dry_run: bool) -> Result<(), Error> {
         self.request_tier_change(change, dry_run).await.map(drop)
     }
 

@@ -2,11 +2,12 @@
 //!
 //! In a bucket with versioning, a replaced or deleted file goes to the history instead of the trash, and a deletion
 //! adds a delete marker. When a file with a history is renamed, the history stays at its path and ends as after a
-//! deletion. Until all supernodes run feature level 11, the calls fail with `E_FEATURE_LEVEL`.
+//! deletion.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use common::error::Kind;
 use common::ids::VersionId;
 use common::path::RemotePath;
 use common::time::WallTime;
@@ -107,51 +108,6 @@ pub struct HistorySettings {
     pub object_lock: bool,
 }
 
-/// New history settings. Fields that are `None` stay unchanged.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
-pub struct HistoryChange {
-    /// The new state. [`Versioning::Off`] suspends versioning if the bucket has ever had it.
-    pub versioning: Option<Versioning>,
-    /// The number of earlier versions to keep; `Some(None)` removes the limit.
-    pub keep_versions: Option<Option<u32>>,
-    /// How long to keep earlier versions; `Some(None)` removes the limit.
-    pub keep_versions_for: Option<Option<Duration>>,
-    /// Turns on object lock, and with it versioning. Neither can be turned off afterwards.
-    pub enable_object_lock: bool,
-}
-
-impl HistorySettings {
-    /// The settings after `change`.
-    ///
-    /// # Errors
-    /// `Conflict` if the change would leave the bucket with object lock but without versioning.
-    pub fn with_change(self, change: HistoryChange) -> Result<Self, Error> {
-        let object_lock = self.object_lock || change.enable_object_lock;
-        let versioning = match change.versioning {
-            Some(Versioning::Off | Versioning::Suspended) if object_lock => {
-                let message = "a bucket with object lock must keep versioning on".to_owned();
-                return Err(Error::Refused { code: ErrorCode::BucketState.to_string(), message });
-            }
-            Some(Versioning::Off) if self.versioning != Versioning::Off => Versioning::Suspended,
-            Some(versioning) => versioning,
-            None if object_lock => Versioning::On,
-            None => self.versioning,
-        };
-        Ok(Self {
-            versioning,
-            keep_versions: change.keep_versions.unwrap_or(self.keep_versions),
-            keep_versions_for: change.keep_versions_for.unwrap_or(self.keep_versions_for),
-            object_lock,
-        })
-    }
-
-    pub(crate) fn limits(self) -> wire::HistoryLimits {
-        let age_millis_max = self.keep_versions_for.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-        wire::HistoryLimits { versions_max: self.keep_versions, age_millis_max }
-    }
-}
-
 /// The keys that a listing covers.
 #[derive(Clone, Copy)]
 enum KeyFilter<'a> {
@@ -160,6 +116,27 @@ enum KeyFilter<'a> {
 }
 
 impl Client {
+    /// Returns the history settings of `bucket`.
+    ///
+    /// # Errors
+    /// `NotFound`, `Denied` if the caller has no right in the bucket.
+    pub async fn history_settings(&self, bucket: &str) -> Result<HistorySettings, Error> {
+        let request = wire::GetBucketSettingsRequest { bucket: bucket.to_owned(), ..Default::default() };
+        Ok(self.objects().bucket_settings(request).await?.settings.unwrap_or_default().into())
+    }
+
+    /// Like [`Client::history_settings`], for a bucket that an earlier request has found. Returns `None` if the bucket
+    /// no longer exists, or the caller has lost access to it.
+    ///
+    /// # Errors
+    /// No server answers.
+    pub async fn find_history_settings(&self, bucket: &str) -> Result<Option<HistorySettings>, Error> {
+        match self.history_settings(bucket).await {
+            Err(error) if error.kind() == Kind::NotFound || error.is_denied() => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
     /// Lists the versions and delete markers of the file at `path`, newest first, page by page. The list is empty if
     /// the path has neither a file nor a history. A page has at most `page_entries_max` entries (default 1000).
     pub fn versions(&self, path: &RemotePath, page_entries_max: Option<NonZeroU32>) -> Pages<FileVersion> {
@@ -368,17 +345,5 @@ mod tests {
         }
         assert_eq!(parse_page_token(""), Some((String::new(), None)));
         assert!(["x", "6.1", "ff.1", "61.x"].iter().all(|token| parse_page_token(token).is_none()));
-    }
-
-    #[test]
-    fn versioning_never_returns_to_off_and_object_lock_keeps_it_on() {
-        let set = |versioning| HistoryChange { versioning: Some(versioning), ..HistoryChange::default() };
-        let off = HistorySettings::default();
-        assert_eq!(off.with_change(set(Versioning::Off)).unwrap(), off);
-        let on = off.with_change(set(Versioning::On)).unwrap();
-        assert_eq!(on.with_change(set(Versioning::Off)).unwrap().versioning, Versioning::Suspended);
-        let locked = off.with_change(HistoryChange { enable_object_lock: true, ..HistoryChange::default() }).unwrap();
-        assert_eq!((locked.versioning, locked.object_lock), (Versioning::On, true));
-        assert_eq!(locked.with_change(set(Versioning::Suspended)).unwrap_err().error_code(), ErrorCode::BucketState);
     }
 }

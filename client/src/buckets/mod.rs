@@ -6,7 +6,6 @@
 mod calls;
 mod config;
 mod details;
-mod settings;
 
 pub use config::{BucketConfig, ConfigureMode};
 pub use details::{BucketDetails, UsageBreakdown};

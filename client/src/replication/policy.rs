@@ -49,13 +49,3 @@ impl From<wire::ClusterPolicy> for ClusterPolicy {
         Self { clusters: wire.clusters, cluster_ack: if wire.sync { ClusterAck::Sync } else { ClusterAck::Async } }
     }
 }
-
-/// A change to a [`ClusterPolicy`]. Fields that are `None` stay unchanged.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
-pub struct PolicyChange {
-    /// From 1 to the number of clusters that are neither retired nor draining.
-    pub clusters: Option<u32>,
-    /// When uploads are acknowledged.
-    pub cluster_ack: Option<ClusterAck>,
-}

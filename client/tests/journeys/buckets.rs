@@ -52,5 +52,5 @@ async fn listing_takes_one_call_per_page() {
     user.fake.world.state().create_user(second).unwrap();
     let listed = user.dbfs(&words("bucket list --json")).await.json_objects();
     assert_eq!(listed.iter().map(|it| it["name"].as_str().unwrap()).collect::<Vec<_>>(), ["me", "second"]);
-    assert_eq!(["list bucket configs", "list buckets"].map(|call| user.fake.world.count(call)), [2, 0]);
+    assert_eq!(user.fake.world.count("list bucket configs"), 2);
 }

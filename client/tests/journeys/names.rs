@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use client::buckets::BucketConfig;
 use client::names::{DeleteOptions, ListOptions, NewUser, NodeOrder, Role, SearchQuery};
 use client::{Client, Error, Settings};
 use common::error::Kind;
@@ -265,7 +266,7 @@ async fn every_change_whose_answer_was_lost_is_done_once() {
         "set password",
         "enable user",
         "set quota",
-        "set bucket",
+        "configure bucket",
         "restore",
         "retire cluster",
         "set repair",
@@ -281,7 +282,9 @@ async fn every_change_whose_answer_was_lost_is_done_once() {
     client.set_password(None, "good enough").await.unwrap();
     client.set_user_enabled("ann", false).await.unwrap();
     assert_eq!(client.set_quota("ann", Some(ByteCount::mib(1))).await.unwrap().quota, Some(ByteCount::mib(1)));
-    assert_eq!(client.set_bucket_copies("ann", 3).await.unwrap().copies, 3);
+    let mut config = BucketConfig::default();
+    config.copies = Some(3);
+    assert_eq!(client.update_bucket("ann", config).await.unwrap().bucket.copies, 3);
     client.delete(&path("/me/a"), DeleteOptions::default()).await.unwrap();
     let item = client.trash(&path("/me")).all().await.unwrap().remove(0);
     let restored = client.restore(item.id, Some(&path("/me/b"))).await.unwrap();

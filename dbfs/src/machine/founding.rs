@@ -10,6 +10,7 @@ use cli::context::Context;
 use cli::output::failure::Failure;
 use client::Client;
 use client::access::KeyCredentials;
+use client::buckets::{BucketConfig, ConfigureMode};
 use client::machines::JoinRequest;
 use common::text::Secret;
 use common::tls::Authority;
@@ -125,7 +126,11 @@ pub(super) async fn complete(
         if client.find_bucket(&bucket).await?.is_some() {
             continue;
         }
-        match client.create_bucket(&bucket, None, None).await.map_err(Failure::from) {
+        match client
+            .configure_bucket(&bucket, &BucketConfig::default(), ConfigureMode::Create)
+            .await
+            .map_err(Failure::from)
+        {
             Err(failure) if failure.retryable => return Err(failure),
             Err(failure) => context.console.warn(&format!("cannot create the bucket {bucket}: {}", failure.message)),
             Ok(_) => {}

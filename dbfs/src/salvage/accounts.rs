@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use cli::output::failure::Failure;
 use client::access::{GrantKind, Grantee, Rights};
-use client::buckets::{BucketConfig, BucketDetails};
+use client::buckets::{BucketConfig, BucketDetails, ConfigureMode};
 use client::names::{Role, User};
 use common::units::ByteCount;
 use proto::erasure::Code;
@@ -90,12 +90,14 @@ impl<'a> Accounts<'a> {
             let (subject, existing) = (format!("bucket {name}"), self.bucket(name));
             let came_with_user = self.user(name).is_none() && users.iter().any(|user| user.name == *name);
             if existing.is_none() && !came_with_user {
-                self.apply_change(&subject, client.create_bucket(name, Some(owner), None))?;
+                let mut config = BucketConfig::default();
+                config.owner = Some(owner.clone());
+                self.apply_change(&subject, client.configure_bucket(name, &config, ConfigureMode::Create))?;
             } else if existing.map_or(name, |found| &found.bucket.owner) != owner {
                 self.update_bucket(name, |change| change.owner = Some(owner.clone()))?;
             }
             if existing.is_none_or(|found| found.used.get() == 0 && found.bucket.copies != *copies) {
-                self.apply_change(&subject, client.set_bucket_copies(name, *copies))?;
+                self.update_bucket(name, |change| change.copies = Some(*copies))?;
             }
             self.set_trash_and_links(name)?;
             if let Some(mark) = mark.as_ref().filter(|_| !unconfirmed.contains(name)) {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use client::buckets::{BucketConfig, ConfigureMode};
 use client::versions::{self, HistorySettings};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -11,6 +12,7 @@ use super::output::millis;
 use crate::auth::Caller;
 use crate::extract::{Json, Path};
 use crate::problem::Problem;
+use crate::read_only::refuse_snapshot;
 
 /// `off`: replaced and deleted files go to the trash. `on`: they go to the history. `suspended`: the history is kept,
 /// but files written from now on are not added to it.
@@ -102,11 +104,14 @@ pub(super) async fn change_history_settings(
         return Err(Problem::invalid("the request has no field to change"));
     }
     check_limits(request.keep_versions, request.keep_versions_for_millis)?;
-    let mut change = versions::HistoryChange::default();
-    change.versioning = request.versioning.map(Into::into);
-    change.keep_versions = request.keep_versions;
-    change.keep_versions_for = request.keep_versions_for_millis.map(|limit| limit.map(Duration::from_millis));
-    Ok(Json(caller.set_history_settings(&name, change).await?.into()))
+    // This route answers 403 to a caller without a right in the bucket, where the change itself would answer 404.
+    caller.history_settings(&name).await?;
+    refuse_snapshot(&caller, Some(&name)).await?;
+    let mut config = BucketConfig::default();
+    config.versioning = request.versioning.map(Into::into);
+    config.keep_versions = request.keep_versions;
+    config.keep_versions_for = request.keep_versions_for_millis.map(|limit| limit.map(Duration::from_millis));
+    Ok(Json(caller.configure_bucket(&name, &config, ConfigureMode::Change).await?.history.into()))
 }
 
 pub(super) fn check_limits(count: Option<Option<u32>>, age_millis: Option<Option<u64>>) -> Result<(), Problem> {

@@ -3,7 +3,7 @@
 use common::error::Kind;
 use proto::COPIES_DEFAULT;
 use proto::error::RpcError;
-use proto::names::v1::{Bucket, CreateUserRequest, User, UserRole};
+use proto::names::v1::{CreateUserRequest, User, UserRole};
 
 use super::world::{State, not_found};
 
@@ -35,11 +35,6 @@ impl Account {
             ..CreateUserRequest::default()
         };
         Self::new(1, me)
-    }
-
-    pub(crate) fn bucket(&self) -> Bucket {
-        let owner = self.user.name.clone();
-        Bucket { name: owner.clone(), owner, copies: self.copies, ..Bucket::default() }
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proto::buckets::v1 as wire;
 use tonic::{Request, Response, Status};
 
-use super::world::{State, World};
+use super::world::{State, World, idempotency_key};
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -56,6 +56,7 @@ impl wire::buckets_server::Buckets for Buckets {
         &self,
         request: Request<wire::ConfigureBucketRequest>,
     ) -> Answer<wire::ConfigureBucketReply> {
+        let key = idempotency_key("configure bucket", request.metadata());
         let asked = request.into_inner();
         let record = |state: &mut State| {
             if asked.dry_run {
@@ -69,6 +70,6 @@ impl wire::buckets_server::Buckets for Buckets {
             state.bucket_changes.push(asked);
             Ok(wire::ConfigureBucketReply { bucket })
         };
-        self.0.answer("configure bucket", record).await
+        self.0.answer("configure bucket", |state| state.deduplicate(Some(key), record)).await
     }
 }

@@ -18,7 +18,6 @@ use proto::names::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::accounts::Account;
 use super::world::{State, Upload, World, idempotency_key, not_found};
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -179,19 +178,12 @@ impl Names for Supernode {
         .await
     }
 
-    async fn list_buckets(&self, request: Request<ListBucketsRequest>) -> Answer<ListBucketsReply> {
-        let buckets = |state: &mut State| state.accounts.iter().map(Account::bucket).collect();
-        self.answer_as_member("list buckets", request, |state, _| Ok(ListBucketsReply { buckets: buckets(state) }))
-            .await
+    async fn list_buckets(&self, _: Request<ListBucketsRequest>) -> Answer<ListBucketsReply> {
+        Err(Status::unimplemented(""))
     }
 
-    async fn set_bucket(&self, request: Request<SetBucketRequest>) -> Answer<Bucket> {
-        self.answer_as_leader("set bucket", request, |state, asked| {
-            let account = state.account(&asked.name)?;
-            account.copies = asked.copies;
-            Ok(account.bucket())
-        })
-        .await
+    async fn set_bucket(&self, _: Request<SetBucketRequest>) -> Answer<Bucket> {
+        Err(Status::unimplemented(""))
     }
 
     async fn logout(&self, request: Request<LogoutRequest>) -> Answer<User> {
