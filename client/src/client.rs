@@ -90,20 +90,11 @@ impl Client {
         download::locate(&self.0, path, version).await
     }
 
-    /// Returns each chunk of a file with the location of its copies.
+    /// Returns each chunk of a file with the locations of its copies and fragments.
     ///
     /// # Errors
     /// `NotFound`, `NotAFile`, `Unreachable` if no member of the file's cluster answers.
     pub async fn placement(&self, path: &RemotePath, version: Option<VersionId>) -> Result<Placement, Error> {
-        Ok(self.placement_with_details(path, version).await?.placement)
-    }
-
-    /// Like [`Client::placement`], with the fragments of erasure-coded chunks.
-    pub async fn placement_with_details(
-        &self,
-        path: &RemotePath,
-        version: Option<VersionId>,
-    ) -> Result<download::PlacementDetails, Error> {
         download::placement(&self.0, path, version).await
     }
 
@@ -179,25 +170,12 @@ impl Client {
         state: &ResumeState,
         source: Source,
         options: UploadOptions,
-    ) -> Result<UploadReceipt, Error> {
-        Ok(self.resume_upload_with_details(state, source, options).await?.receipt)
-    }
-
-    /// Like [`Client::resume_upload`], but also returns which clusters store the version.
-    ///
-    /// # Errors
-    /// The same as for [`Client::resume_upload`].
-    pub async fn resume_upload_with_details(
-        &self,
-        state: &ResumeState,
-        source: Source,
-        options: UploadOptions,
     ) -> Result<UploadDetails, Error> {
         let (path, resumed, options) = state.restore(options)?;
         self.run_upload(source, &path, options, SendScope::WholeFile, Some(resumed)).await
     }
 
-    /// Like [`Client::resume_upload_with_details`], but skips unchanged chunks as [`Client::upload_changes`] does.
+    /// Like [`Client::resume_upload`], but skips unchanged chunks as [`Client::upload_changes`] does.
     ///
     /// # Errors
     /// The same as for [`Client::resume_upload`].

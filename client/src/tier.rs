@@ -192,19 +192,11 @@ impl Client {
     }
 
     /// Adds a tier. With `replace`, changes an existing one and cancels its removal. With `dry_run`, only checks the
-    /// request.
+    /// request. Returns warnings about the S3 bucket, for example that it keeps deleted objects.
     ///
     /// # Errors
     /// `Denied`, `Conflict` if the name is taken, `Invalid` if the location is malformed or does not work.
-    pub async fn add_tier(&self, name: &str, location: Location, replace: bool, dry_run: bool) -> Result<(), Error> {
-        self.add_tier_with_warnings(name, location, replace, dry_run).await.map(drop)
-    }
-
-    /// Like [`Client::add_tier`], and returns warnings about the S3 bucket, for example that it keeps deleted objects.
-    ///
-    /// # Errors
-    /// As for [`Client::add_tier`].
-    pub async fn add_tier_with_warnings(
+    pub async fn add_tier(
         &self,
         name: &str,
         location: Location,

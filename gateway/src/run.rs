@@ -96,7 +96,7 @@ fn link(config: &Config, seams: &Seams, identity: &Identity) -> Result<GatewayLi
     settings.seams = client::Seams { clock, random, network };
     settings.agent = concat!("dbfs-gateway/", env!("CARGO_PKG_VERSION")).to_owned();
     settings.limits.stream_chunks_held_max = 1;
-    Ok(GatewayLink::on_host(settings, Reloadable::new(identity.client_config(ALPN_CONTROL)?), &config.host)?)
+    Ok(GatewayLink::new(settings, Reloadable::new(identity.client_config(ALPN_CONTROL)?), &config.host)?)
 }
 
 /// Replaces the connection to the supernodes when the TLS identity changes. Later requests use the new connection, and

@@ -70,7 +70,7 @@ async fn log_in(
 #[utoipa::path(get, path = "/api/v1/session", tag = "session",
     responses((status = 200, description = "The caller", body = Session)))]
 async fn get_session(caller: Caller) -> Result<Json<Session>, Problem> {
-    let single_sign_on = caller.account().await?.single_sign_on;
+    let single_sign_on = caller.whoami().await?.single_sign_on;
     Ok(Json(Session { single_sign_on, ..Session::new(&caller.exchange.gateway, caller.user) }))
 }
 

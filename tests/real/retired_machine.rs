@@ -36,7 +36,7 @@ async fn certificates_end_with_their_machine() {
         let public_key = tls::ensure_key(identity).unwrap();
         let certificates = vec![CertificateRequest { role, public_key, certificate: Vec::new() }];
         let report = CheckIn { key: key.clone(), address: address.clone(), certificates, ..Default::default() };
-        client.check_in(&report).await.unwrap()
+        client.check_in(&report, None).await.unwrap()
     };
     let caller = async |role: ServerRole| {
         let identity = installation.scratch().join(role.to_string());

@@ -111,7 +111,7 @@ async fn wait_for_confirmation(context: &Context, client: &Client, attempt: SsoA
     let code = console.name(&attempt.user_code);
     console.message(&format!("to log in, open {url} and enter or confirm the code {code}"));
     let warn = |reason: &str| console.warn(&format!("{reason}; still waiting"));
-    client.wait_for_sso_with_warnings(attempt, warn).await.map_err(device_failure)
+    client.wait_for_sso(attempt, warn).await.map_err(device_failure)
 }
 
 fn device_failure(error: client::Error) -> Failure {

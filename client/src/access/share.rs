@@ -193,18 +193,9 @@ impl Client {
     ///
     /// # Errors
     /// `Denied` without a gateway's certificate. `NotFound` with `E_SHARE_ENDED` if the link has expired or is used up,
-    /// and with `E_SHARE_NOT_FOUND` if it is unusable for another reason. `Denied` with `E_SHARE_PASSWORD` if it has
-    /// a password.
-    pub async fn open_share(&self, secret: &str, count_download: bool) -> Result<OpenedShare, Error> {
-        self.open_share_with(secret, ShareProof::Unlock(""), count_download).await
-    }
-
-    /// Like [`Client::open_share`], for a link that may have a password.
-    ///
-    /// # Errors
-    /// Also `Denied` with `E_SHARE_PASSWORD` if `proof` is wrong, and `Busy` with `E_LOGIN_DELAYED` after too many
-    /// wrong passwords.
-    pub async fn open_share_with(
+    /// and with `E_SHARE_NOT_FOUND` if it is unusable for another reason. `Denied` with `E_SHARE_PASSWORD` if `proof`
+    /// is wrong, and `Busy` with `E_LOGIN_DELAYED` after too many wrong passwords.
+    pub async fn open_share(
         &self,
         secret: &str,
         proof: ShareProof<'_>,

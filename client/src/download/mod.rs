@@ -55,7 +55,7 @@ pub(crate) use manifest::{Chunk, parse_chunk as located_chunk};
 pub use options::{DamagedFile, DownloadOptions, DownloadReport, MissingRange};
 pub use output_kind::is_stdout;
 pub(crate) use placement::placement;
-pub use placement::{PlacedChunk, PlacedCopy, PlacedFragment, PlacedStripe, Placement, PlacementDetails};
+pub use placement::{PlacedChunk, PlacedCopy, PlacedFragment, Placement};
 pub(crate) use range::Extent;
 pub use range::{ByteRange, ParseRangeError};
 pub use reader::Reader;

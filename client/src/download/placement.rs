@@ -1,6 +1,5 @@
 //! The locations of a version's chunks, for display.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use common::ids::{AttemptId, ClusterId, Digest, NodeId, VersionId};
@@ -54,6 +53,11 @@ pub struct PlacedChunk {
     pub copies_wanted: u32,
     /// All copies of the chunk.
     pub copies: Vec<PlacedCopy>,
+    /// The erasure code; `None` if the chunk is not coded.
+    #[serde(serialize_with = "json::optional_text")]
+    pub erasure: Option<Code>,
+    /// By number. A lost fragment is not listed, and one that is being moved may be listed twice.
+    pub fragments: Vec<PlacedFragment>,
 }
 
 /// One copy of a chunk.
@@ -73,26 +77,6 @@ pub struct PlacedCopy {
     pub node_state: NodeState,
 }
 
-/// A [`Placement`] with the fragments of its erasure-coded chunks.
-#[derive(Clone, PartialEq, Debug)]
-#[non_exhaustive]
-pub struct PlacementDetails {
-    /// The chunks and their replicas.
-    pub placement: Placement,
-    /// The coded chunks, by [`PlacedChunk::index`].
-    pub stripes: BTreeMap<u32, PlacedStripe>,
-}
-
-/// The fragments of one chunk.
-#[derive(Clone, PartialEq, Debug)]
-#[non_exhaustive]
-pub struct PlacedStripe {
-    /// The chunk's erasure code.
-    pub code: Code,
-    /// By number. A lost fragment is not listed, and one that is being moved may be listed twice.
-    pub fragments: Vec<PlacedFragment>,
-}
-
 /// One copy of a fragment.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[non_exhaustive]
@@ -110,7 +94,7 @@ pub(crate) fn placement<'a>(
     router: &'a Arc<Router>,
     path: &'a RemotePath,
     version: Option<VersionId>,
-) -> BoxFuture<'a, Result<PlacementDetails, Error>> {
+) -> BoxFuture<'a, Result<Placement, Error>> {
     outdated::retry(move || read_placement(router, path, version).boxed()).boxed()
 }
 
@@ -118,31 +102,30 @@ async fn read_placement(
     router: &Arc<Router>,
     path: &RemotePath,
     version: Option<VersionId>,
-) -> Result<PlacementDetails, Error> {
+) -> Result<Placement, Error> {
     let first = manifest::find(router, path, version).await?;
     let (entry, chunk_size) = (first.entry.clone(), ByteCount::new(0));
-    let placement = Placement { entry, cluster_id: None, cluster: None, chunk_size, chunks: Vec::new() };
-    let mut details = PlacementDetails { placement, stripes: BTreeMap::new() };
+    let mut placement = Placement { entry, cluster_id: None, cluster: None, chunk_size, chunks: Vec::new() };
     let mut next = Some(first);
     while let Some(part) = next {
         if part.content.is_none() && (part.size > 0 || !part.has_patches) {
-            details.add_chunks(&part).await?;
+            placement.add_chunks(&part).await?;
         }
         next = Box::pin(part.next_part()).await?;
     }
-    Ok(details)
+    Ok(placement)
 }
 
-impl PlacementDetails {
+impl Placement {
     async fn add_chunks(&mut self, version: &Version) -> Result<(), Error> {
-        let (first, base) = (version.page(0, PAGE_CHUNKS_MAX).await?, self.placement.chunks.len() as u32);
+        let (first, base) = (version.page(0, PAGE_CHUNKS_MAX).await?, self.chunks.len() as u32);
         let (count, cluster) = (first.chunk_count, Arc::clone(&first.cluster));
-        if self.placement.cluster.is_none() {
-            (self.placement.cluster_id, self.placement.cluster) = (Some(cluster.id), Some(cluster.name.clone()));
-            self.placement.chunk_size = ByteCount::new(first.chunk_bytes);
+        if self.cluster.is_none() {
+            (self.cluster_id, self.cluster) = (Some(cluster.id), Some(cluster.name.clone()));
+            self.chunk_size = ByteCount::new(first.chunk_bytes);
         }
         self.extend(first, base);
-        while let Some(next) = Some(self.placement.chunks.len() as u32 - base).filter(|next| *next < count) {
+        while let Some(next) = Some(self.chunks.len() as u32 - base).filter(|next| *next < count) {
             self.extend(version.page_from(Arc::clone(&cluster), next, PAGE_CHUNKS_MAX, None).await?, base);
         }
         Ok(())
@@ -150,17 +133,15 @@ impl PlacementDetails {
 
     fn extend(&mut self, page: Page, base: u32) {
         let fragment = |(number, copy): &(u32, ChunkCopy)| PlacedFragment { number: *number, copy: copy.into() };
-        self.stripes.extend(page.chunks.iter().filter_map(|chunk| {
-            let fragments = chunk.fragments.iter().map(fragment).collect();
-            Some((base + chunk.index, PlacedStripe { code: chunk.code?, fragments }))
-        }));
-        self.placement.chunks.extend(page.chunks.into_iter().map(|chunk| PlacedChunk {
+        self.chunks.extend(page.chunks.into_iter().map(|chunk| PlacedChunk {
             index: base + chunk.index,
             size: ByteCount::new(chunk.length),
             digest: chunk.digest,
             attempt: chunk.attempt,
             copies_wanted: chunk.copies_wanted,
             copies: chunk.copies.iter().filter(|copy| !copy.is_from_tier).map(PlacedCopy::from).collect(),
+            erasure: chunk.code,
+            fragments: chunk.fragments.iter().map(fragment).collect(),
         }));
     }
 }

@@ -68,20 +68,12 @@ pub struct GatewayReach {
 
 impl GatewayLink {
     /// Creates the link without connecting. `tls` is the client configuration of the gateway's identity, with
-    /// [`common::tls::ALPN_CONTROL`]. The CA certificate and the token in `settings` are not used.
+    /// [`common::tls::ALPN_CONTROL`]. The CA certificate and the token in `settings` are not used. The gateway keeps
+    /// one replica of each write on the nodes of the machine `host`, and reads from them first.
     ///
     /// # Errors
     /// `Invalid` if `settings` names no supernode.
-    pub fn new(settings: Settings, tls: Reloadable<ClientConfig>) -> Result<Self, Error> {
-        Self::on_host(settings, tls, "")
-    }
-
-    /// Like [`GatewayLink::new`], for a gateway on the machine `host`. It keeps one replica of each write on that
-    /// machine's nodes, and reads from them first.
-    ///
-    /// # Errors
-    /// The same as for [`GatewayLink::new`].
-    pub fn on_host(settings: Settings, tls: Reloadable<ClientConfig>, host: &str) -> Result<Self, Error> {
+    pub fn new(settings: Settings, tls: Reloadable<ClientConfig>, host: &str) -> Result<Self, Error> {
         if settings.supernodes.is_empty() {
             return Err(Error::Invalid("a gateway needs the address of at least one supernode".to_owned()));
         }

@@ -105,33 +105,24 @@ impl Client {
         Ok(self.0.ask(CallSpec::leader("join", self.0.supernodes()).within(JOIN_WAIT_MAX), request).await?.into())
     }
 
-    /// Reports a machine's state and renews its certificates. Needs no login.
+    /// Reports a machine's state and its `configuration`, and renews its certificates. Needs no login.
     ///
     /// # Errors
     /// `E_MACHINE_UNKNOWN`, `E_MACHINE_RUNNING`; `Denied` for a role that the machine lacks.
-    pub async fn check_in(&self, report: &CheckIn) -> Result<CheckedIn, Error> {
-        Ok(self.check_in_with_settings(report, None).await?.0)
-    }
-
-    /// Like [`Client::check_in`], but also reports the machine's `configuration`, and returns the installation's
-    /// settings. Those are `None` below feature level 21.
-    ///
-    /// # Errors
-    /// The same as for [`Client::check_in`].
-    pub async fn check_in_with_settings(
+    pub async fn check_in(
         &self,
         report: &CheckIn,
         configuration: Option<wire::Configuration>,
-    ) -> Result<(CheckedIn, Option<wire::SharedSettings>), Error> {
+    ) -> Result<CheckedIn, Error> {
         let spec = CallSpec::leader("check in", self.0.supernodes());
         let reply = self.0.ask(spec, wire::CheckInRequest { configuration, ..report.into() }).await?;
         let membership = reply.membership.filter(|_| reply.chains.len() == report.certificates.len());
-        let checked_in = CheckedIn {
+        Ok(CheckedIn {
             membership: membership.ok_or_else(|| Error::protocol("an incomplete reply to a check-in"))?.into(),
             chains: reply.chains.into_iter().map(|chain| Some(chain).filter(|it| !it.is_empty())).collect(),
             refused_hosts: reply.refused_hosts,
-        };
-        Ok((checked_in, reply.shared))
+            shared: reply.shared,
+        })
     }
 
     /// Like [`Client::login`], as the first enabled administrator.

@@ -194,7 +194,7 @@ pub struct CheckIn {
 }
 
 /// The reply to a [`CheckIn`].
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct CheckedIn {
     /// The current state.
     pub membership: Membership,
@@ -202,6 +202,8 @@ pub struct CheckedIn {
     pub chains: Vec<Option<String>>,
     /// The names that are malformed or belong to another machine. The certificates omit them.
     pub refused_hosts: Vec<String>,
+    /// The installation's settings for the roles of the machine.
+    pub shared: Option<wire::SharedSettings>,
 }
 
 /// A machine, as of its last report.

@@ -33,22 +33,14 @@ pub struct DeleteOptions {
 }
 
 /// The result of a deletion.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
 pub struct Deleted {
     /// The number of deleted files.
     pub files: u64,
     /// The total size of the deleted files.
     #[serde(rename = "bytes", serialize_with = "json::bytes")]
     pub size: ByteCount,
-}
-
-/// The result of [`Client::delete_with_details`].
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
-pub struct Deletion {
-    /// The deleted files.
-    #[serde(flatten)]
-    pub deleted: Deleted,
     /// After a permanent deletion: a snapshot that still has the file, the directory or a file in it. `None` if the
     /// caller may not list snapshots.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -64,21 +56,13 @@ impl Client {
     /// `NotFound`, `Denied`. `Conflict` if `if_version` is not current, if a directory is not empty, or if a file is
     /// locked.
     pub async fn delete(&self, path: &RemotePath, options: DeleteOptions) -> Result<Deleted, Error> {
-        Ok(self.delete_with_details(path, options).await?.deleted)
-    }
-
-    /// Like [`Client::delete`], but also says whether a snapshot keeps what was deleted permanently.
-    ///
-    /// # Errors
-    /// The same as for [`Client::delete`].
-    pub async fn delete_with_details(&self, path: &RemotePath, options: DeleteOptions) -> Result<Deletion, Error> {
         match self.delete_entry(path, options, "").await {
             Err(error) if error.error_code() == ErrorCode::Versioned => self.delete_file_by_file(path, options).await,
             result => result,
         }
     }
 
-    async fn delete_entry(&self, path: &RemotePath, options: DeleteOptions, part_of: &str) -> Result<Deletion, Error> {
+    async fn delete_entry(&self, path: &RemotePath, options: DeleteOptions, part_of: &str) -> Result<Deleted, Error> {
         let request = wire::DeleteRequest {
             path: path.to_string(),
             recursive: options.recursive,
@@ -87,17 +71,17 @@ impl Client {
             part_of: part_of.to_owned(),
         };
         let reply = self.0.delete(request).await?;
-        let deleted = Deleted { files: reply.files, size: ByteCount::new(reply.bytes) };
-        Ok(Deletion { deleted, snapshot: Some(reply.snapshot).filter(|name| !name.is_empty()) })
+        let snapshot = Some(reply.snapshot).filter(|name| !name.is_empty());
+        Ok(Deleted { files: reply.files, size: ByteCount::new(reply.bytes), snapshot })
     }
 
     fn delete_file_by_file<'a>(
         &'a self,
         directory: &'a RemotePath,
         options: DeleteOptions,
-    ) -> BoxFuture<'a, Result<Deletion, Error>> {
+    ) -> BoxFuture<'a, Result<Deleted, Error>> {
         Box::pin(async move {
-            let mut total = Deletion { deleted: Deleted { files: 0, size: ByteCount::new(0) }, snapshot: None };
+            let mut total = Deleted { files: 0, size: ByteCount::new(0), snapshot: None };
             let mut is_listed = false;
             let part_of = if self.0.has_level(levels::FULL_RESTORES).await? { directory.as_str() } else { "" };
             for pass in 0..PASSES_MAX {
@@ -135,7 +119,7 @@ impl Client {
         mut pages: Pages,
         part_of: &str,
         permanent: bool,
-        total: &mut Deletion,
+        total: &mut Deleted,
     ) -> Result<(), Error> {
         let options = DeleteOptions { permanent, ..DeleteOptions::default() };
         let mut locked = None;
@@ -146,10 +130,10 @@ impl Client {
             let mut results = futures::stream::iter(deletions).buffer_unordered(ITEMS_PER_REQUEST_MAX);
             while let Some(result) = results.next().await {
                 match result {
-                    Ok(Deletion { deleted, snapshot }) => {
-                        total.deleted.files += deleted.files;
-                        total.deleted.size = ByteCount::new(total.deleted.size.get() + deleted.size.get());
-                        total.snapshot = snapshot.or(total.snapshot.take());
+                    Ok(deleted) => {
+                        total.files += deleted.files;
+                        total.size = ByteCount::new(total.size.get() + deleted.size.get());
+                        total.snapshot = deleted.snapshot.or(total.snapshot.take());
                     }
                     Err(error) if error.kind() == Kind::NotFound => {}
                     Err(error) if error.error_code() == ErrorCode::Locked => locked = locked.or(Some(error)),

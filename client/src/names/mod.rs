@@ -32,15 +32,15 @@ pub use crate::status::{
 pub use browse::{BrowseOptions, DetailedEntry, EntryDetails, ListOrder, SearchOptions};
 pub use bucket::Bucket;
 pub use damage::{DamageReport, DamageState, DamagedCopy};
-pub use delete::{DeleteOptions, Deleted, Deletion};
+pub use delete::{DeleteOptions, Deleted};
 pub use forecast::{Fate, Removal};
 pub use gateways::{GatewayState, GatewayStatus};
 pub use identities::{SsoIdentities, SsoIdentity};
 pub use node_order::NodeOrder;
 pub use pages::Pages;
 pub use query::{ListOptions, SearchQuery};
-pub use sso::{Account, SsoAttempt};
+pub use sso::SsoAttempt;
 pub use sso_answer::SsoAnswer;
 pub(crate) use survey::Survey;
-pub use trash::{TrashEntry, TrashItem};
+pub use trash::TrashItem;
 pub use user::{Login, NewUser, Role, User};

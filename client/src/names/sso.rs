@@ -5,11 +5,9 @@ use std::time::Duration;
 use common::error::Kind;
 use proto::access::v1 as wire;
 use proto::error::{ErrorCode, RpcError};
-use proto::names::v1 as names;
-use serde::Serialize;
 
 use super::sso_answer::SsoAnswer;
-use super::user::{Login, User};
+use super::user::Login;
 use crate::client::Client;
 use crate::error::Error;
 use crate::routing::CallSpec;
@@ -18,17 +16,6 @@ use crate::routing::CallSpec;
 const PROVIDER_WAIT_MAX: Duration = Duration::from_secs(25);
 /// RFC 8628 adds this to the interval when the provider asks for fewer requests.
 const SLOW_DOWN: Duration = Duration::from_secs(5);
-
-/// A user, and how they log in.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
-pub struct Account {
-    /// The user.
-    #[serde(flatten)]
-    pub user: User,
-    /// Whether the user logs in through the identity provider, and has no password.
-    pub single_sign_on: bool,
-}
 
 /// A login that waits for the user to visit the identity provider.
 #[derive(Clone)]
@@ -46,22 +33,6 @@ pub struct SsoAttempt {
 }
 
 impl Client {
-    /// Like [`Client::whoami`], and tells how the user logs in.
-    ///
-    /// # Errors
-    /// `Denied` without a valid token.
-    pub async fn account(&self) -> Result<Account, Error> {
-        self.read("whoami", names::WhoAmIRequest {}).await?.try_into()
-    }
-
-    /// Like [`Client::list_users`], and tells how each user logs in.
-    ///
-    /// # Errors
-    /// `Denied` without a valid token.
-    pub async fn list_accounts(&self) -> Result<Vec<Account>, Error> {
-        self.query_users().await?.into_iter().map(Account::try_from).collect()
-    }
-
     /// The display name of the identity provider; `None` if single sign-on is not set up. Needs no login.
     ///
     /// # Errors
@@ -101,18 +72,11 @@ impl Client {
     }
 
     /// Waits until the user has completed the device flow. This client and its clones then use the new token.
+    /// Calls `warn` with the reason whenever the provider begins to fail.
     ///
     /// # Errors
     /// `E_SSO` if the login is refused or expires, `E_SSO_PROVIDER`.
-    pub async fn wait_for_sso(&self, attempt: SsoAttempt) -> Result<Login, Error> {
-        self.wait_for_sso_with_warnings(attempt, |_| {}).await
-    }
-
-    /// Like [`Client::wait_for_sso`], and calls `warn` with the reason whenever the provider begins to fail.
-    ///
-    /// # Errors
-    /// The same as for [`Client::wait_for_sso`].
-    pub async fn wait_for_sso_with_warnings(&self, attempt: SsoAttempt, warn: impl Fn(&str)) -> Result<Login, Error> {
+    pub async fn wait_for_sso(&self, attempt: SsoAttempt, warn: impl Fn(&str)) -> Result<Login, Error> {
         let mut was_failing = false;
         let request = wire::FinishSsoRequest { attempt: attempt.secret, ..Default::default() };
         let mut interval = attempt.interval;
@@ -132,16 +96,8 @@ impl Client {
         }
     }
 
-    /// Finishes the code flow with [`SsoAttempt::secret`] and the parameters of the provider's redirect.
-    ///
-    /// # Errors
-    /// The same as for [`Client::wait_for_sso`].
-    pub async fn finish_sso(&self, secret: &str, code: &str, state: &str, issuer: &str) -> Result<Login, Error> {
-        let [code, state, issuer] = [code, state, issuer].map(str::to_owned);
-        self.answer_sso(secret, SsoAnswer { code, state, issuer, ..SsoAnswer::default() }).await
-    }
-
-    /// Like [`Client::finish_sso`], but also takes a refusal, and fails with the provider's reason.
+    /// Finishes the code flow with [`SsoAttempt::secret`] and the parameters of the provider's redirect. After a
+    /// refusal, fails with the provider's reason.
     ///
     /// # Errors
     /// The same as for [`Client::wait_for_sso`].
@@ -155,12 +111,5 @@ impl Client {
 
     fn sso_call_spec(&self) -> CallSpec<'_> {
         CallSpec::leader("single sign-on", self.0.supernodes()).within(PROVIDER_WAIT_MAX)
-    }
-}
-
-impl TryFrom<names::User> for Account {
-    type Error = Error;
-    fn try_from(wire: names::User) -> Result<Self, Error> {
-        Ok(Self { single_sign_on: wire.single_sign_on, user: wire.try_into()? })
     }
 }

@@ -17,7 +17,10 @@ use crate::json;
 use crate::routing::levels;
 
 /// A deleted or replaced file, or a deleted directory, that can be restored.
+///
+/// A *part* is a file or directory inside a deleted directory. It has the id and the times of that directory.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
 pub struct TrashItem {
     /// The id by which it is restored.
     pub id: u64,
@@ -38,33 +41,6 @@ pub struct TrashItem {
     /// The time until the item is deleted permanently.
     #[serde(rename = "due_in_millis", serialize_with = "json::millis")]
     pub due_in: Duration,
-}
-
-impl TryFrom<wire::Item> for TrashItem {
-    type Error = Error;
-    fn try_from(item: wire::Item) -> Result<Self, Error> {
-        let path =
-            item.path.parse().map_err(|_| Error::protocol(format!("a trash item with the path {:?}", item.path)))?;
-        let is_file = item.kind() == EntryKind::File;
-        Ok(Self {
-            id: item.trash_id,
-            kind: if is_file { "file" } else { "directory" },
-            path,
-            version: item.version.filter(|_| is_file).map(VersionId::new),
-            size: item.size.filter(|_| is_file).map(ByteCount::new),
-            trashed_ago: Duration::from_millis(item.trashed_ago_millis),
-            due_in: Duration::from_millis(item.due_in_millis),
-        })
-    }
-}
-
-/// A whole trash item, or a *part* of one: a file or directory inside a deleted directory.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
-pub struct TrashEntry {
-    /// For a part, the id and the times are those of the deleted directory.
-    #[serde(flatten)]
-    pub item: TrashItem,
     /// For a part, the original path of the deleted directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub inside: Option<String>,
@@ -84,12 +60,26 @@ pub struct TrashEntry {
     pub overdue: bool,
 }
 
-impl TryFrom<wire::Item> for TrashEntry {
+impl TryFrom<wire::Item> for TrashItem {
     type Error = Error;
-    fn try_from(mut item: wire::Item) -> Result<Self, Error> {
-        let inside = Some(std::mem::take(&mut item.inside)).filter(|path| !path.is_empty());
-        let held = Some(std::mem::take(&mut item.held)).filter(|reason| !reason.is_empty());
-        Ok(Self { inside, held, overdue: item.overdue, merges: item.merges, lost: item.lost, item: item.try_into()? })
+    fn try_from(item: wire::Item) -> Result<Self, Error> {
+        let path =
+            item.path.parse().map_err(|_| Error::protocol(format!("a trash item with the path {:?}", item.path)))?;
+        let is_file = item.kind() == EntryKind::File;
+        Ok(Self {
+            id: item.trash_id,
+            kind: if is_file { "file" } else { "directory" },
+            path,
+            version: item.version.filter(|_| is_file).map(VersionId::new),
+            size: item.size.filter(|_| is_file).map(ByteCount::new),
+            trashed_ago: Duration::from_millis(item.trashed_ago_millis),
+            due_in: Duration::from_millis(item.due_in_millis),
+            inside: Some(item.inside).filter(|path| !path.is_empty()),
+            merges: item.merges,
+            lost: item.lost,
+            held: Some(item.held).filter(|reason| !reason.is_empty()),
+            overdue: item.overdue,
+        })
     }
 }
 
@@ -101,20 +91,17 @@ impl Client {
 
     /// Like [`Client::trash`], but if `path` was inside a deleted directory, also lists the file or directory at
     /// `path`.
-    pub fn trash_entries(&self, path: &RemotePath) -> Pages<TrashEntry> {
+    pub fn trash_entries(&self, path: &RemotePath) -> Pages<TrashItem> {
         self.trash_pages(wire::ListRequest { path: path.to_string(), inside: true, ..wire::ListRequest::default() })
     }
 
     /// Lists the files and directories directly inside a deleted directory, ordered by name.
-    pub fn trash_children(&self, directory: &TrashItem) -> Pages<TrashEntry> {
+    pub fn trash_children(&self, directory: &TrashItem) -> Pages<TrashItem> {
         let (path, children_of) = (directory.path.to_string(), Some(directory.id));
         self.trash_pages(wire::ListRequest { path, children_of, ..wire::ListRequest::default() })
     }
 
-    fn trash_pages<T>(&self, request: wire::ListRequest) -> Pages<T>
-    where
-        T: TryFrom<wire::Item, Error = Error> + Send + 'static,
-    {
+    fn trash_pages(&self, request: wire::ListRequest) -> Pages<TrashItem> {
         let client = self.clone();
         Pages::new(move |page_token| {
             let (client, request) = (client.clone(), wire::ListRequest { page_token, ..request.clone() });
@@ -123,7 +110,7 @@ impl Client {
                     client.0.require_level(levels::SAFEGUARDS, "the entries of deleted directories").await?;
                 }
                 let reply: wire::ListReply = client.read("list trash", request).await?;
-                let items: Result<_, Error> = reply.items.into_iter().map(T::try_from).collect();
+                let items: Result<_, Error> = reply.items.into_iter().map(TrashItem::try_from).collect();
                 Ok((items?, reply.next_page_token))
             }
         })
@@ -185,7 +172,7 @@ impl Client {
         let trash_id_max = loop {
             match pages.next_page().await {
                 Ok(Some(page)) if page.is_empty() => {}
-                Ok(page) => break Some(page.unwrap_or_default().first().map_or(0, |entry| entry.item.id)),
+                Ok(page) => break Some(page.unwrap_or_default().first().map_or(0, |item| item.id)),
                 // The caller may have the delete right without the list right.
                 Err(error) if matches!(error.error_code(), ErrorCode::NotFound | ErrorCode::Denied) => break None,
                 Err(error) => return Err(error),

@@ -47,6 +47,9 @@ pub struct User {
     /// The time of creation.
     #[serde(rename = "created_millis")]
     pub created: WallTime,
+    /// Whether the user logs in through the identity provider, and has no password.
+    #[serde(skip)]
+    pub single_sign_on: bool,
 }
 
 /// The properties of a user to create.
@@ -146,11 +149,7 @@ impl Client {
     /// # Errors
     /// `Denied` without a valid token.
     pub async fn list_users(&self) -> Result<Vec<User>, Error> {
-        self.query_users().await?.into_iter().map(User::try_from).collect()
-    }
-
-    pub(super) async fn query_users(&self) -> Result<Vec<wire::User>, Error> {
-        let mut users = Vec::new();
+        let mut users = Vec::<wire::User>::new();
         let mut names = BTreeSet::new();
         let mut page_token = String::new();
         loop {
@@ -159,7 +158,7 @@ impl Client {
             users.extend(page.users.into_iter().filter(|user| names.insert(user.name.clone())));
             page_token = page.next_page_token;
             if page_token.is_empty() {
-                return Ok(users);
+                return users.into_iter().map(User::try_from).collect();
             }
         }
     }
@@ -254,6 +253,7 @@ impl TryFrom<wire::User> for User {
             used: ByteCount::new(wire.used_bytes),
             entries: wire.entries,
             created: WallTime::from_millis(wire.created_wall_millis),
+            single_sign_on: wire.single_sign_on,
         })
     }
 }

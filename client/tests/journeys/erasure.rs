@@ -127,9 +127,9 @@ async fn decoding_node_serves_if_the_direct_read_fails() {
 #[tokio::test]
 async fn placement_lists_fragments_and_no_decoding_node() {
     let coded = Coded::start(300_001).await;
-    let details = coded.client.placement_with_details(&path("/me/f"), None).await.unwrap();
-    assert_eq!(details.placement.chunks[0].copies, []);
-    let stripe = &details.stripes[&0];
-    assert_eq!(stripe.code.to_string(), "4+2");
-    assert!(stripe.fragments.iter().map(|fragment| (fragment.number, fragment.copy.node.get())).eq((0..6).zip(1..)));
+    let placement = coded.client.placement(&path("/me/f"), None).await.unwrap();
+    let chunk = &placement.chunks[0];
+    assert_eq!(chunk.copies, []);
+    assert_eq!(chunk.erasure.unwrap().to_string(), "4+2");
+    assert!(chunk.fragments.iter().map(|fragment| (fragment.number, fragment.copy.node.get())).eq((0..6).zip(1..)));
 }

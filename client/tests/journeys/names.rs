@@ -313,7 +313,6 @@ async fn lists_of_users_and_buckets_include_every_page() {
     client.create_user(user).await.unwrap();
     let users = client.list_users().await.unwrap();
     assert_eq!(Vec::from_iter(users.iter().map(|user| user.name.as_str())), ["me", "you"]);
-    assert_eq!(client.list_accounts().await.unwrap().len(), 2);
     assert_eq!(client.list_buckets().await.unwrap().len(), 2);
     assert_eq!(fake.world.count("list bucket configs"), 2);
 }

@@ -584,11 +584,12 @@ async fn interrupted_upload_resumes_with_the_missing_chunks() {
     let text = serde_json::to_string(&checkpoint.current().unwrap()).unwrap();
     let state: ResumeState = serde_json::from_str(&text).unwrap();
     let known = state.receipts.len() as u32;
-    let receipt = client.resume_upload(&state, Source::bytes(bytes.clone()), UploadOptions::default()).await.unwrap();
+    let receipt =
+        client.resume_upload(&state, Source::bytes(bytes.clone()), UploadOptions::default()).await.unwrap().receipt;
     assert_eq!(receipt.chunks_sent, 12 - known);
     assert_eq!(receipt.digest, digest(&bytes));
     assert_eq!(stored_content(&fake, "/me/f").unwrap(), bytes);
-    let again = client.resume_upload(&state, Source::bytes(bytes), UploadOptions::default()).await.unwrap();
+    let again = client.resume_upload(&state, Source::bytes(bytes), UploadOptions::default()).await.unwrap().receipt;
     assert!(again.already_published);
 }
 
@@ -613,7 +614,7 @@ async fn resumed_upload_sends_only_changed_chunks() {
     bytes[CHUNK + 1] ^= 1;
     let state = checkpoint.current().unwrap();
     let source = Source::stream(std::io::Cursor::new(bytes.clone()));
-    let receipt = client.resume_upload(&state, source, UploadOptions::default()).await.unwrap();
+    let receipt = client.resume_upload(&state, source, UploadOptions::default()).await.unwrap().receipt;
     assert_eq!(receipt.chunks_sent, 1);
     assert_eq!(stored_content(&fake, "/me/f").unwrap(), bytes);
 }

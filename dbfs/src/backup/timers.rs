@@ -31,7 +31,7 @@ impl Timers {
         let mut overdue_trash = Vec::new();
         let mut pages = client.trash_entries(&RemotePath::root());
         while let Some(page) = pages.next_page().await? {
-            overdue_trash.extend(page.iter().filter(|entry| entry.overdue).map(|entry| entry.item.path.to_string()));
+            overdue_trash.extend(page.iter().filter(|entry| entry.overdue).map(|entry| entry.path.to_string()));
         }
         overdue_trash.sort();
         Ok(Self { is_rolled_back: true, overdue_trash, expiring_buckets: state.expiring_buckets })

@@ -39,7 +39,6 @@ struct AdminLogin {
 pub(super) struct Outcome {
     pub(super) has_founded: bool,
     pub(super) reply: Option<CheckedIn>,
-    /// `None` below feature level 21.
     pub(super) shared: Option<SharedSettings>,
     /// The status, if the machine is logged in.
     pub(super) status: Option<Report>,
@@ -83,9 +82,9 @@ impl Session {
             Box::pin(founding::complete(context, &client, data, settings, record, &request)).await?;
             outcome.has_founded = true;
         }
-        let (reply, shared) = client.check_in_with_settings(report, Some(configuration)).await?;
+        let mut reply = client.check_in(report, Some(configuration)).await?;
+        outcome.shared = reply.shared.take();
         outcome.reply = Some(reply);
-        outcome.shared = shared;
         if !record.roles.contains(&ServerRole::Supernode) {
             return Ok(());
         }

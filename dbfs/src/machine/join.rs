@@ -121,7 +121,7 @@ pub(super) async fn check_not_running(context: &Context, report: &CheckIn, store
     let Ok(client) = context.connect(&target, None).await else { return Ok(()) };
     let began = context.seams.clock.now();
     loop {
-        match client.check_in(report).await {
+        match client.check_in(report, None).await {
             Err(error) if error.error_code() == ErrorCode::MachineRunning => {
                 wait_for_stop(context, began, error).await?
             }

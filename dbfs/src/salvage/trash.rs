@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use cli::output::failure::{Exit, Failure};
-use client::names::{DeleteOptions, Entry, TrashEntry, TrashItem};
+use client::names::{DeleteOptions, Entry, TrashItem};
 use common::ids::VersionId;
 use common::path::RemotePath;
 use common::units::ByteCount;
@@ -36,7 +36,7 @@ impl Listing {
     fn read(target: &Installation) -> Result<Self, Failure> {
         let mut items = BTreeMap::<_, Vec<_>>::new();
         let entries = target.wait(target.client.trash_entries(&RemotePath::root()).all())?;
-        for TrashEntry { item, .. } in entries.into_iter().filter(|entry| !entry.lost) {
+        for item in entries.into_iter().filter(|entry| !entry.lost) {
             items.entry((item.path.to_string(), item.size.map(ByteCount::get))).or_default().push(item);
         }
         Ok(Self(items))
@@ -86,7 +86,7 @@ fn is_intact(target: &Installation, directory: &TrashItem) -> Result<bool, Failu
         if children.iter().any(|child| child.lost) {
             return Ok(false);
         }
-        pending.extend(children.into_iter().map(|child| child.item).filter(|item| item.version.is_none()));
+        pending.extend(children.into_iter().filter(|item| item.version.is_none()));
     }
     Ok(true)
 }

@@ -1,6 +1,6 @@
 //! The locations of a file's chunks.
 
-use client::download::{PlacedChunk, PlacedCopy, PlacedStripe, PlacementDetails, ReplicaState};
+use client::download::{PlacedChunk, PlacedCopy, ReplicaState};
 use client::names::NodeState;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -65,10 +65,9 @@ struct Replica {
     node_state: NodeState,
 }
 
-impl Chunk {
-    fn new(stripe: Option<PlacedStripe>, chunk: PlacedChunk) -> Self {
-        let erasure = stripe.as_ref().map(|stripe| stripe.code.to_string());
-        let fragments = stripe.into_iter().flat_map(|stripe| stripe.fragments);
+impl From<PlacedChunk> for Chunk {
+    fn from(chunk: PlacedChunk) -> Self {
+        let fragments = chunk.fragments.into_iter();
         Self {
             index: chunk.index,
             size: chunk.size.get(),
@@ -76,7 +75,7 @@ impl Chunk {
             attempt: chunk.attempt.to_string(),
             copies_wanted: chunk.copies_wanted,
             copies: chunk.copies.into_iter().map(Replica::from).collect(),
-            erasure,
+            erasure: chunk.erasure.map(|code| code.to_string()),
             fragments: fragments.map(|found| Fragment { number: found.number, replica: found.copy.into() }).collect(),
         }
     }
@@ -108,12 +107,12 @@ pub(super) async fn get_placement(
     // and each chunk of a large file holds at least 4 MiB.
     let needed = caller.stat(&path).await?.size().get() / 2048;
     let _memory = caller.reserve(needed.min(caller.exchange.gateway.memory.share_bytes())).await?;
-    let PlacementDetails { placement, mut stripes, .. } = caller.placement_with_details(&path, None).await?;
+    let placement = caller.placement(&path, None).await?;
     Ok(Json(Placement {
         entry: placement.entry.into(),
         cluster_id: placement.cluster_id.map(String::from),
         cluster: placement.cluster,
         chunk_bytes: placement.chunk_size.get(),
-        chunks: placement.chunks.into_iter().map(|chunk| Chunk::new(stripes.remove(&chunk.index), chunk)).collect(),
+        chunks: placement.chunks.into_iter().map(Chunk::from).collect(),
     }))
 }

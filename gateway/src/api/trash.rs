@@ -1,6 +1,6 @@
 //! Lists, restores and permanently deletes the items in the trash.
 
-use client::names::TrashEntry;
+use client::names;
 use common::ids::VersionId;
 use common::units::ByteCount;
 use serde::{Deserialize, Serialize};
@@ -40,10 +40,10 @@ pub(super) struct TrashItem {
     lost: bool,
 }
 
-impl From<TrashEntry> for TrashItem {
-    fn from(TrashEntry { item, inside, lost, .. }: TrashEntry) -> Self {
+impl From<names::TrashItem> for TrashItem {
+    fn from(item: names::TrashItem) -> Self {
         Self {
-            lost,
+            lost: item.lost,
             id: item.id,
             kind: item.kind,
             path: item.path.to_string(),
@@ -51,7 +51,7 @@ impl From<TrashEntry> for TrashItem {
             size: item.size.map(ByteCount::get),
             trashed_ago_millis: millis(item.trashed_ago),
             due_in_millis: millis(item.due_in),
-            inside,
+            inside: item.inside,
         }
     }
 }

@@ -59,12 +59,6 @@ impl From<names::User> for User {
     }
 }
 
-impl From<names::Account> for User {
-    fn from(account: names::Account) -> Self {
-        Self { single_sign_on: Some(account.single_sign_on), ..account.user.into() }
-    }
-}
-
 impl From<UserRole> for names::Role {
     fn from(role: UserRole) -> Self {
         match role {
@@ -78,7 +72,8 @@ impl From<UserRole> for names::Role {
 #[utoipa::path(get, path = "/api/v1/users", tag = "users",
     responses((status = OK, description = "The users", body = Page<User>)))]
 pub(super) async fn list_users(caller: Caller) -> Result<Json<Page<User>>, Problem> {
-    Ok(Json(Page::new(caller.list_accounts().await?, None)))
+    let listed = |user: names::User| User { single_sign_on: Some(user.single_sign_on), ..user.into() };
+    Ok(Json(Page::new(Vec::from_iter(caller.list_users().await?.into_iter().map(listed)), None)))
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -184,11 +184,11 @@ async fn upload_to_link(
 impl Link {
     async fn open(exchange: Exchange, secret: String, headers: &HeaderMap) -> Result<Self, Problem> {
         let (client, unlock) = (exchange.client(None), cookie(headers, COOKIE).unwrap_or_default());
-        let outcome = client.open_share_with(&secret, ShareProof::Unlock(unlock), false).await;
+        let outcome = client.open_share(&secret, ShareProof::Unlock(unlock), false).await;
         // The password is sent only if the link asks for one, because the header may hold unrelated credentials.
         let opened = match (outcome, headers.typed_get::<Authorization<Basic>>()) {
             (Err(error), Some(basic)) if error.error_code() == ErrorCode::SharePassword => {
-                client.open_share_with(&secret, ShareProof::Password(basic.password()), false).await?
+                client.open_share(&secret, ShareProof::Password(basic.password()), false).await?
             }
             (outcome, _) => outcome?,
         };
@@ -233,7 +233,7 @@ impl Link {
         let is_limited = self.share.max_downloads.is_some();
         let counts = response.status() == StatusCode::OK || (is_limited && response.status().is_success());
         if counts && request.method == Method::GET {
-            match self.caller.open_share_with(&self.secret, ShareProof::Unlock(&self.unlock), true).await {
+            match self.caller.open_share(&self.secret, ShareProof::Unlock(&self.unlock), true).await {
                 Err(error) if is_limited => return Err(error.into()),
                 _ => {}
             }

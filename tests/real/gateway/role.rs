@@ -30,7 +30,7 @@ fn link(caller: Caller, supernode: &str) -> GatewayLink {
     let mut settings = Settings::new(vec![supernode.to_owned()], "");
     // If the supernodes throttle a login, the client must give up instead of waiting until the delay is over.
     settings.limits.patient_give_up_after = Duration::from_secs(10);
-    GatewayLink::new(settings, caller.control.into()).unwrap()
+    GatewayLink::new(settings, caller.control.into(), "").unwrap()
 }
 
 fn address(host: u8) -> IpAddr {

@@ -1,5 +1,6 @@
 //! `dbfs share`, bucket restrictions, and the calls that the supernodes offer to gateways.
 
+use client::access::ShareProof;
 use client::gateway::{GatewayLink, GatewayReport};
 use client::{Client, Settings};
 use common::ids::UploadId;
@@ -31,7 +32,8 @@ async fn supernodes_keep_restrictions_links_and_upload_progress() {
     let mut gateway = Caller::process(&installation, "a gateway", &[], &Role::Gateway);
     let channel = gateway.channel(supernode, &Role::Supernode);
     let time = NamesClient::new(channel.clone()).hello(hello()).await.unwrap().into_inner().names_time_millis;
-    let link = GatewayLink::new(Settings::new(vec![supernode.clone()], ""), gateway.control.clone().into()).unwrap();
+    let link =
+        GatewayLink::new(Settings::new(vec![supernode.clone()], ""), gateway.control.clone().into(), "").unwrap();
     check_download_limit(&admin, &link).await;
     check_retry_of_last_download(&ann, channel.clone(), time).await;
     let client = link.client(None, [127, 0, 0, 1].into());
@@ -93,9 +95,11 @@ async fn check_download_limit(admin: &Actor, link: &GatewayLink) {
     let secret = url.trim().strip_prefix("http://localhost/s/").unwrap();
     let client = |token| link.client(token, [127, 0, 0, 1].into());
     let (visitor, path) = (client(None), "/ann/a.pdf".parse().unwrap());
-    assert_eq!(visitor.open_share(&format!("{secret}0"), true).await.unwrap_err().code(), "E_SHARE_NOT_FOUND");
-    let holder = client(Some(visitor.open_share(secret, false).await.unwrap().token));
-    let results = futures::future::join_all((0..8).map(|_| visitor.open_share(secret, true))).await;
+    let wrong = format!("{secret}0");
+    let open = |secret, count_download| visitor.open_share(secret, ShareProof::Unlock(""), count_download);
+    assert_eq!(open(wrong.as_str(), true).await.unwrap_err().code(), "E_SHARE_NOT_FOUND");
+    let holder = client(Some(open(secret, false).await.unwrap().token));
+    let results = futures::future::join_all((0..8).map(|_| open(secret, true))).await;
     let refusals: Vec<_> = results.iter().filter_map(|result| Some(result.as_ref().err()?.code())).collect();
     assert_eq!(refusals, ["E_SHARE_ENDED"; 5]);
     assert!(admin.ok("share list").contains("3 of 3"));
@@ -106,7 +110,7 @@ async fn check_download_limit(admin: &Actor, link: &GatewayLink) {
     admin.ok(&format!("share revoke {url}"));
     admin.exits(3, &format!("share revoke {url}"));
     assert_eq!(holder.stat(&path).await.unwrap_err().code(), "E_TOKEN_REVOKED");
-    assert_eq!(visitor.open_share(secret, false).await.unwrap_err().code(), "E_SHARE_NOT_FOUND");
+    assert_eq!(open(secret, false).await.unwrap_err().code(), "E_SHARE_NOT_FOUND");
     for (action, count) in [("create", 1), ("open", 1), ("download", 3), ("revoke", 1)] {
         until(action, || admin.rows(&format!("audit --path {path} --action share.{action}")).len() == count);
     }

@@ -107,18 +107,18 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let mut parts = BatchResult::new(context, "deleted");
     let changes = futures::stream::iter(plan.paths()).map(async |path| {
         let path = path?;
-        let result = client.delete_with_details(&path, options).await;
+        let result = client.delete(&path, options).await;
         Ok::<_, Failure>((path, result))
     });
     let mut ends = pin!(changes.buffered(changes_at_once(plan.count())));
     while let Some((path, result)) = ends.try_next().await? {
         let (is_hidden, path) = (plan.hidden.contains(&path), path.as_str());
-        parts.add(path, result, |deletion| {
-            let (deleted, kept) = (deletion.deleted, trash::describe_holder(path, deletion.snapshot.as_deref()));
+        parts.add(path, result, |deleted| {
+            let kept = trash::describe_holder(path, deleted.snapshot.as_deref());
             let files = human::count(deleted.files, "file");
             let totals = if is_hidden { String::new() } else { format!(" ({files}, {})", deleted.size) };
             let text = || format!("{}  deleted{totals}{kept}", console.name_out(path));
-            console.item(&WithExtra { extra: json!({ "path": path }), object: &deletion }, text)
+            console.item(&WithExtra { extra: json!({ "path": path }), object: &deleted }, text)
         })?;
     }
     for remote in &plan.trashed {

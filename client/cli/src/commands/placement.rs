@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use common::ids::VersionId;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::context::Context;
 use crate::output::console::Colour;
 use crate::output::failure::Failure;
 use crate::output::human;
 use crate::transfer::remote::Remote;
-use client::download::{PlacedChunk, PlacedCopy, PlacedStripe, PlacementDetails, ReplicaState};
+use client::download::{PlacedChunk, PlacedCopy, ReplicaState};
 use client::names::NodeState;
 
 /// Shows each chunk of a file and where its copies are.
@@ -28,11 +28,11 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let remote: Remote = args.path.parse()?;
     let connection = context.connection(remote.profile.as_deref()).await?;
     let version = args.version.map(VersionId::new);
-    let details = connection.client.placement_with_details(&remote.path, version).await;
-    let details = details.map_err(|error| Failure::from(error).at(remote.path.as_str()))?;
-    let (console, placement) = (&context.console, &details.placement);
+    let placement = connection.client.placement(&remote.path, version).await;
+    let placement = placement.map_err(|error| Failure::from(error).at(remote.path.as_str()))?;
+    let console = &context.console;
     if console.is_json() {
-        return console.document(&document(&details));
+        return console.document(&json!(placement));
     }
     let (path, size) = (console.name_out(placement.entry.path.as_str()), placement.entry.size());
     let Some(cluster) = &placement.cluster else {
@@ -42,19 +42,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let patches = if placement.entry.has_patches() { ", and patches on the supernodes" } else { "" };
     console.line(&format!("{path}  {size}, {chunks} in cluster {cluster}{patches}"))?;
     let mut rows = vec![["CHUNK", "SIZE", "DIGEST", "COPIES", "NODES"].map(str::to_owned).to_vec()];
-    rows.extend(placement.chunks.iter().map(|chunk| row(context, chunk, details.stripes.get(&chunk.index))));
+    rows.extend(placement.chunks.iter().map(|chunk| row(context, chunk)));
     console.table(&rows, &[true, true])
-}
-
-fn document(details: &PlacementDetails) -> Value {
-    let mut document = json!(details.placement);
-    let chunks = document.get_mut("chunks").and_then(Value::as_array_mut).into_iter().flatten();
-    for (index, chunk) in (0..).zip(chunks.filter_map(Value::as_object_mut)) {
-        let stripe = details.stripes.get(&index);
-        chunk.insert("erasure".to_owned(), json!(stripe.map(|stripe| stripe.code.to_string())));
-        chunk.insert("fragments".to_owned(), stripe.map_or(json!([]), |stripe| json!(stripe.fragments)));
-    }
-    document
 }
 
 fn is_good(copy: &PlacedCopy) -> bool {
@@ -66,7 +55,7 @@ fn live_replica_count(chunk: &PlacedChunk) -> usize {
     chunk.copies.iter().filter(|copy| is_good(copy)).map(|copy| copy.node).collect::<BTreeSet<_>>().len()
 }
 
-fn row(context: &Context, chunk: &PlacedChunk, stripe: Option<&PlacedStripe>) -> Vec<String> {
+fn row(context: &Context, chunk: &PlacedChunk) -> Vec<String> {
     let copy = |copy: &PlacedCopy| {
         let zone = if copy.zone == copy.host { String::new() } else { format!("/{}", copy.zone) };
         let text = format!("{} ({}{zone})", copy.name, copy.host);
@@ -76,15 +65,15 @@ fn row(context: &Context, chunk: &PlacedChunk, stripe: Option<&PlacedStripe>) ->
         let text = format!("{text} {}, node {}", human::word(&copy.state), human::word(&copy.node_state));
         context.console.paint_out(Colour::Yellow, &text)
     };
-    let fragments = || stripe.into_iter().flat_map(|stripe| &stripe.fragments);
+    let fragments = || chunk.fragments.iter();
     let good: BTreeSet<u32> = fragments().filter(|found| is_good(&found.copy)).map(|found| found.number).collect();
     let nodes = fragments().map(|found| format!("{}: {}", found.number, copy(&found.copy)));
     vec![
         chunk.index.to_string(),
         chunk.size.to_string(),
         chunk.digest.to_string().chars().take(12).collect(),
-        match (stripe, chunk.copies_wanted) {
-            (Some(stripe), _) => format!("{} of {} fragments ({})", good.len(), stripe.code.width(), stripe.code),
+        match (chunk.erasure, chunk.copies_wanted) {
+            (Some(code), _) => format!("{} of {} fragments ({code})", good.len(), code.width()),
             (None, 0) => "in S3".to_owned(),
             (None, wanted) => format!("{} of {wanted}", live_replica_count(chunk)),
         },

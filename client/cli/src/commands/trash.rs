@@ -25,7 +25,7 @@ use crate::transfer::sorter::Sorter;
 use crate::transfer::spool::{Spool, SpoolStorage};
 use crate::transfer::trash_walk::{WalkControl, walk};
 use client::Client;
-use client::names::TrashEntry;
+use client::names::TrashItem;
 
 /// The maximum number of targets that a dry run checks. Each check needs a request to the servers.
 const TARGETS_CHECKED_MAX: usize = 64;
@@ -111,7 +111,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             let mut is_first = true;
             let next = if recursive { WalkControl::Descend } else { WalkControl::Skip };
             let mut print =
-                |entry: &TrashEntry| print_entry(&context.console, entry, std::mem::take(&mut is_first)).map(|()| next);
+                |entry: &TrashItem| print_entry(&context.console, entry, std::mem::take(&mut is_first)).map(|()| next);
             for path in &paths {
                 walk(&connection.client, path, &mut print).await?;
             }
@@ -122,22 +122,21 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
 }
 
-fn print_entry(console: &Console, entry: &TrashEntry, is_first: bool) -> Result<(), Failure> {
+fn print_entry(console: &Console, item: &TrashItem, is_first: bool) -> Result<(), Failure> {
     if is_first && console.is_screen() && !console.is_json() {
         let header = terminal_row(["ID", "SIZE", "DELETED", "EXPIRES IN", "PATH"]);
         console.line(&console.paint_out(Colour::Bold, &header))?;
     }
-    console.item(entry, || {
-        let item = &entry.item;
+    console.item(item, || {
         let size = item.size.map_or_else(|| "directory".to_owned(), |size| size.to_string());
         let span = |span: Duration| human::span(Duration::from_secs(span.as_secs()));
         let (ago, left, path) = (span(item.trashed_ago), span(item.due_in), console.name_out(item.path.as_str()));
-        let path = match &entry.inside {
+        let path = match &item.inside {
             Some(top) => format!("{path}  (inside {})", console.name_out(top)),
             None => path,
         };
-        let path = if entry.lost { format!("{path}  (lost)") } else { path };
-        let path = match entry.held.as_deref() {
+        let path = if item.lost { format!("{path}  (lost)") } else { path };
+        let path = match item.held.as_deref() {
             Some(reason) => format!("{path}  (held: {})", describe_hold(reason)),
             None => path,
         };
@@ -296,10 +295,10 @@ struct RestoreItem {
 }
 
 impl RestoreItem {
-    fn from_entry(entry: &TrashEntry) -> Self {
-        let path = entry.item.path.to_string();
+    fn from_entry(entry: &TrashItem) -> Self {
+        let path = entry.path.to_string();
         Self {
-            id: entry.item.id,
+            id: entry.id,
             name: path.clone(),
             path,
             is_part: entry.inside.is_some(),
@@ -358,9 +357,9 @@ async fn choose_by_id(
     while !wanted.is_empty()
         && let Some(page) = pages.next_page().await?
     {
-        let last = page.last().map(|entry| entry.item.id);
+        let last = page.last().map(|entry| entry.id);
         for entry in page {
-            if let Some(name) = wanted.remove(&entry.item.id) {
+            if let Some(name) = wanted.remove(&entry.id) {
                 add(RestoreItem { name, ..RestoreItem::from_entry(&entry) })?;
             }
         }
@@ -389,7 +388,7 @@ async fn choose_by_path(
     // Bucket names never contain wildcards, so a path with a wildcard in its bucket can only be a pattern.
     if !wanted.bucket().is_some_and(has_wildcard) {
         walk(&connection.client, wanted, |entry| {
-            exact = (entry.item.path == *wanted).then(|| RestoreItem::from_entry(entry));
+            exact = (entry.path == *wanted).then(|| RestoreItem::from_entry(entry));
             Ok(if exact.is_some() { WalkControl::Stop } else { WalkControl::Skip })
         })
         .await?;
@@ -402,7 +401,7 @@ async fn choose_by_path(
         let glob = Glob::parse(wanted.as_str())?;
         let depth = if wanted.as_str().contains("**") { usize::MAX } else { wanted.components().count() };
         walk(&connection.client, &literal_prefix(wanted), |entry| {
-            let path = &entry.item.path;
+            let path = &entry.path;
             if glob.matches(path.as_str().trim_start_matches('/')) {
                 return matching.push(path.as_str(), &RestoreItem::from_entry(entry)).map(|()| WalkControl::Skip);
             }

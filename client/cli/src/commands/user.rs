@@ -16,7 +16,7 @@ use crate::output::json::WithExtra;
 use crate::secret;
 use client::Client;
 use client::buckets::UsageBreakdown;
-use client::names::{Account, NewUser, Role, User};
+use client::names::{NewUser, Role, User};
 
 /// Creates, lists, changes and removes users.
 #[derive(Clone, Debug, clap::Args)]
@@ -101,9 +101,12 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             client.create_user(NewUser { name, password, role, quota }).await?
         }
         Verb::List => {
-            let users = client.list_accounts().await?;
+            let users = client.list_users().await?;
             if context.console.is_json() {
-                return users.iter().try_for_each(|user| context.console.object(user));
+                return users.iter().try_for_each(|user| {
+                    let extra = json!({ "single_sign_on": user.single_sign_on });
+                    context.console.object(&WithExtra { extra, object: user })
+                });
             }
             let rows: Vec<Vec<String>> = users.iter().map(|user| row(context, user)).collect();
             let header = ["USER", "ROLE", "STATE", "USED", "CREATED (UTC)", "LOGIN"];
@@ -199,7 +202,7 @@ fn describe(context: &Context, user: &User) -> String {
     format!("{name}  {role}, {used} stored, {quota}, {entries} files and directories{disabled}")
 }
 
-fn row(context: &Context, Account { user, single_sign_on, .. }: &Account) -> Vec<String> {
+fn row(context: &Context, user: &User) -> Vec<String> {
     let state = if user.enabled { "enabled" } else { "disabled" };
     let quota = user.quota.map_or_else(|| "no quota".to_owned(), |quota| format!("of {quota}"));
     vec![
@@ -208,6 +211,6 @@ fn row(context: &Context, Account { user, single_sign_on, .. }: &Account) -> Vec
         state.to_owned(),
         format!("{} {quota}", user.used),
         human::date(user.created),
-        (if *single_sign_on { "sso" } else { "password" }).to_owned(),
+        (if user.single_sign_on { "sso" } else { "password" }).to_owned(),
     ]
 }

@@ -86,7 +86,7 @@ async fn resume(
     let kept = unfinished.save_periodically(&options.checkpoint);
     let result = match item.only_changes {
         true => client.resume_upload_changes(state, Source::pinned_file(local.clone()), options.clone()).await,
-        false => client.resume_upload_with_details(state, Source::pinned_file(local.clone()), options.clone()).await,
+        false => client.resume_upload(state, Source::pinned_file(local.clone()), options.clone()).await,
     };
     drop(kept);
     let details = match result {

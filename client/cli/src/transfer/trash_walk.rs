@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use client::Client;
-use client::names::{Pages, TrashEntry};
+use client::names::{Pages, TrashItem};
 use common::path::RemotePath;
 
 use crate::output::failure::Failure;
@@ -23,9 +23,9 @@ pub(crate) enum WalkControl {
 pub(crate) async fn walk(
     client: &Client,
     path: &RemotePath,
-    mut visit: impl FnMut(&TrashEntry) -> Result<WalkControl, Failure>,
+    mut visit: impl FnMut(&TrashItem) -> Result<WalkControl, Failure>,
 ) -> Result<(), Failure> {
-    let mut open: Vec<(Pages<TrashEntry>, VecDeque<TrashEntry>)> = vec![(client.trash_entries(path), VecDeque::new())];
+    let mut open: Vec<(Pages<TrashItem>, VecDeque<TrashItem>)> = vec![(client.trash_entries(path), VecDeque::new())];
     while let Some((pages, fetched)) = open.last_mut() {
         let Some(entry) = fetched.pop_front() else {
             // An empty page is not necessarily the last one.
@@ -36,8 +36,8 @@ pub(crate) async fn walk(
             continue;
         };
         match visit(&entry)? {
-            WalkControl::Descend if entry.item.version.is_none() => {
-                open.push((client.trash_children(&entry.item), VecDeque::new()));
+            WalkControl::Descend if entry.version.is_none() => {
+                open.push((client.trash_children(&entry), VecDeque::new()));
             }
             WalkControl::Descend | WalkControl::Skip => {}
             WalkControl::Stop => break,

@@ -17,8 +17,6 @@ use crate::transfer::destination;
 #[derive(Debug, Default)]
 pub(super) struct CurrentState {
     pub(super) users: BTreeMap<String, User>,
-    /// The users who log in through the identity provider.
-    pub(super) sso_users: BTreeSet<String>,
     pub(super) buckets: BTreeMap<String, BucketDetails>,
     /// The members of each group. Empty unless [`DesiredState::uses_shared_access`] is true.
     pub(super) groups: BTreeMap<String, BTreeSet<String>>,
@@ -39,11 +37,10 @@ pub(super) struct CurrentState {
 impl CurrentState {
     /// Fails with `E_FEATURE_LEVEL` if the file uses a feature that the servers do not support.
     pub(super) async fn read(client: &Client, desired: &DesiredState, file: &str) -> Result<Self, Failure> {
-        let accounts = client.list_accounts().await?;
+        let users = client.list_users().await?;
         let buckets = client.list_bucket_details().await?;
         let mut current = Self {
-            sso_users: accounts.iter().filter(|it| it.single_sign_on).map(|it| it.user.name.clone()).collect(),
-            users: accounts.into_iter().map(|it| (it.user.name.clone(), it.user)).collect(),
+            users: users.into_iter().map(|user| (user.name.clone(), user)).collect(),
             buckets: buckets.into_iter().map(|details| (details.bucket.name.clone(), details)).collect(),
             ..Self::default()
         };

@@ -97,7 +97,7 @@ impl<'a> Planner<'a> {
         let name = &user.name.value;
         let known = self.current.users.get(name);
         // Such a user may have chosen the name, and would get everything that the file gives to it.
-        if user.password_file.is_some() && self.current.sso_users.contains(name) {
+        if user.password_file.is_some() && known.is_some_and(|known| known.single_sign_on) {
             return Err(
                 "a user of single sign-on has this name; choose another, or omit password_file if you mean them",
             );
@@ -273,7 +273,8 @@ mod tests {
     /// the deleted bucket `gone`.
     fn plan_text(text: &str) -> Result<Vec<Step>, Failure> {
         let user = |name: &str| {
-            (name.to_owned(), wire::User { name: name.to_owned(), ..Default::default() }.try_into().unwrap())
+            let user = wire::User { name: name.to_owned(), single_sign_on: name == "bob", ..Default::default() };
+            (name.to_owned(), user.try_into().unwrap())
         };
         let docs = wire::Bucket { owner: "ada".to_owned(), bucket_used_bytes: 5, ..Default::default() };
         let key = |id: &str, path: &str| {
@@ -285,7 +286,6 @@ mod tests {
             keys: [key("app", "/docs"), key("old", "/docs"), key("left", "/gone")].into(),
             other_secrets: ["old".to_owned()].into(),
             users: [user("ada"), user("bob")].into(),
-            sso_users: ["bob".to_owned()].into(),
             buckets: [("docs".to_owned(), docs.into())].into(),
             groups: [("team".to_owned(), ["ada".to_owned()].into())].into(),
             grants: [(("/docs".parse().unwrap(), Grantee::Group("team".to_owned())), Rights::READ)].into(),

@@ -119,7 +119,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         Verb::Add(args) => {
             let AddArgs { name, location, replica, replace, dry_run } = *args;
             let location = replica.add_to(location.load()?)?;
-            let warnings = client.add_tier_with_warnings(&name, location, replace, dry_run).await?;
+            let warnings = client.add_tier(&name, location, replace, dry_run).await?;
             warn(console, &warnings);
             if dry_run {
                 return print_planned(console, &name, &format!("add tier {name}"));
