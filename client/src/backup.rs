@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use proto::backup::v1 as wire;
-use proto::error::ErrorCode;
 use proto::kv::v1::ListStoresRequest;
 use serde::Serialize;
 
@@ -93,17 +92,12 @@ impl Client {
         self.change_with(CallSpec::leader("backup", self.0.supernodes()).within(CALL_TIMEOUT), request).await
     }
 
-    /// The name and the number of shards of each key-value store; none if the supernodes predate stores.
+    /// The name and the number of shards of each key-value store.
     #[doc(hidden)]
     pub async fn stores_to_back_up(&self) -> Result<Vec<(String, u32)>, Error> {
         let spec = CallSpec::leader("backup", self.0.supernodes());
-        match self.0.ask(spec, ListStoresRequest::default()).await {
-            Err(error) if error.error_code() == ErrorCode::FeatureLevel => Ok(Vec::new()),
-            reply => {
-                let definitions = reply?.stores.into_iter().filter_map(|store| store.definition);
-                Ok(definitions.map(|store| (store.name, store.shards)).collect())
-            }
-        }
+        let stores = self.0.ask(spec, ListStoresRequest::default()).await?.stores;
+        Ok(stores.into_iter().filter_map(|store| store.definition).map(|store| (store.name, store.shards)).collect())
     }
 }
 
@@ -124,6 +118,5 @@ calls! {
     read_snapshot(ReadSnapshotRequest) -> SnapshotPiece;
     record_backup(RecordBackupRequest) -> RecordBackupReply;
     list_backups(ListBackupsRequest) -> ListBackupsReply;
-    list_affected(ListAffectedRequest) -> ListAffectedReply;
     reconcile(ReconcileRequest) -> ReconcileReply;
 }

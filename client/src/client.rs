@@ -3,7 +3,6 @@
 mod append;
 mod chunked;
 mod draft;
-mod seen;
 
 use std::sync::Arc;
 use std::time::Duration;

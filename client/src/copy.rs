@@ -197,9 +197,7 @@ impl Client {
                 return Ok(false);
             }
             let object = |file: &'a Entry| describe(&self.0, &file.path, file.version());
-            let (Some(original), Some(copy)) = tokio::try_join!(object(source), object(target))? else {
-                return Ok(true);
-            };
+            let (original, copy) = tokio::try_join!(object(source), object(target))?;
             let has_key = key_of_copy(&original.key, &source.path, &target.path).is_none_or(|key| key == copy.key);
             let [original, copy] = [original, copy].map(|object| object.attributes.unwrap_or_default());
             Ok(has_key && (original.headers, original.tags) == (copy.headers, copy.tags))
@@ -263,14 +261,14 @@ impl Client {
             let object = match describe_source(&self.0, from, source.version()).await {
                 // An append has superseded the version, and has kept its key, its headers and its tags.
                 Err(error) if error.kind() == Kind::NotFound && version.is_none() => {
-                    describe_source(&self.0, from, None).await?.map(without_digests)
+                    without_digests(describe_source(&self.0, from, None).await?)
                 }
                 object => object?,
             };
             Ok((source, content, object))
         };
         let (source, content, object) = shutdown.guard(resolving).await.unwrap_or(Err(Error::Interrupted))?;
-        let write = object.and_then(|object| write_of_copy(object, from, to));
+        let write = write_of_copy(object, from, to);
         let key = write.as_ref().filter(|write| write.by_path.is_none()).map(|write| write.key.clone());
         let (bucket, mut metadata) = (bucket_of(to)?, for_copy(source.metadata.clone()));
         let of_key = key.as_ref().map(|key| path_of_key(&bucket, key)).transpose();

@@ -2,19 +2,17 @@
 
 use common::ids::VersionId;
 use common::path::RemotePath;
-use proto::error::ErrorCode;
 use proto::objects::v1 as wire;
 
 use crate::error::Error;
 use crate::routing::{CallSpec, Router};
 
-/// The key and the attributes of the file at `path`. Returns `None` below feature level 13, where an upload by path
-/// cannot carry them.
+/// The key and the attributes of the file at `path`.
 pub(crate) async fn describe(
     router: &Router,
     path: &RemotePath,
     version: Option<VersionId>,
-) -> Result<Option<wire::Object>, Error> {
+) -> Result<wire::Object, Error> {
     get(router, build_request(path, version)).await
 }
 
@@ -23,7 +21,7 @@ pub(crate) async fn describe_source(
     router: &Router,
     path: &RemotePath,
     version: Option<VersionId>,
-) -> Result<Option<wire::Object>, Error> {
+) -> Result<wire::Object, Error> {
     get(router, wire::GetObjectRequest { for_copy: true, ..build_request(path, version) }).await
 }
 
@@ -31,10 +29,7 @@ fn build_request(path: &RemotePath, version: Option<VersionId>) -> wire::GetObje
     wire::GetObjectRequest { path: path.to_string(), version: version.map(VersionId::get), ..Default::default() }
 }
 
-async fn get(router: &Router, request: wire::GetObjectRequest) -> Result<Option<wire::Object>, Error> {
-    match router.ask(CallSpec::any("get object", router.supernodes()), request).await {
-        Ok(reply) => Ok(reply.object),
-        Err(error) if matches!(error.error_code(), ErrorCode::FeatureLevel | ErrorCode::Path) => Ok(None),
-        Err(error) => Err(error),
-    }
+async fn get(router: &Router, request: wire::GetObjectRequest) -> Result<wire::Object, Error> {
+    let reply = router.ask(CallSpec::any("get object", router.supernodes()), request).await?;
+    reply.object.ok_or_else(|| Error::protocol("a reply without an object"))
 }

@@ -162,7 +162,7 @@ impl References {
     /// Returns the next page; `None` after the last.
     ///
     /// # Errors
-    /// `Denied`, `E_FEATURE_LEVEL` until all supernodes support the selection, or a server does not answer.
+    /// `Denied`, or a server does not answer.
     pub async fn next_page(&mut self) -> Result<Option<Vec<Reference>>, Error> {
         let Some(request) = self.next.clone() else { return Ok(None) };
         let spec = CallSpec::leader("list references", self.router.supernodes()).within(CALL_TIMEOUT);

@@ -15,10 +15,8 @@ use proto::names::v1::ResolveReply;
 use crate::client::Client;
 use crate::download::Reader;
 use crate::error::Error;
-use crate::routing::{CallSpec, levels};
+use crate::routing::CallSpec;
 use crate::upload::{self, UploadKey};
-
-const MOUNTS: &str = "mounts and WebDAV locks";
 
 /// Operations on files by directory and name, leases and locks. See `mounts.proto` for their meaning and errors.
 #[derive(Clone, Copy, Debug)]
@@ -61,14 +59,12 @@ impl<'a> Mounts<'a> {
         Box::pin(self.0.read("get space", wire::GetSpaceRequest { directory, wanted_bytes }))
     }
 
-    /// Registers, renews or removes a mount. Fails with `E_FEATURE_LEVEL` below feature level 20.
+    /// Registers, renews or removes a mount.
     pub fn register(self, request: wire::RegisterRequest) -> Reply<'a, wire::RegisterReply> {
         let spec = CallSpec::leader("register mount", self.0.0.supernodes());
         Box::pin(async move {
             // A mount that runs through an upgrade learns of the new level here.
-            if !self.0.0.has_level(levels::KEPT_SAVES).await? {
-                self.0.0.require_level(levels::SAFEGUARDS, MOUNTS).await?;
-            }
+            self.0.0.has_new_level().await?;
             match request.step() {
                 // A renewal is idempotent. With a key, the supernodes would store a reply for each one.
                 wire::Step::Renew => self.0.0.ask(spec, request).await,
@@ -81,7 +77,6 @@ impl<'a> Mounts<'a> {
     pub fn path_locks(self, path: &RemotePath, below: bool) -> Reply<'a, Vec<wire::MountStatus>> {
         let request = wire::ListMountsRequest { locks_at: path.to_string(), below, ..Default::default() };
         Box::pin(async move {
-            self.0.0.require_level(levels::SAFEGUARDS, MOUNTS).await?;
             let reply: wire::ListMountsReply = self.0.read("list locks", request).await?;
             Ok(reply.mounts)
         })
@@ -146,44 +141,19 @@ impl<'a> Mounts<'a> {
     }
 
     /// Stores `bytes` in a cluster, for a patch that appends them to the file at `path`. Changes no file, so the call
-    /// may be repeated. Needs [`Mounts::appends_blobs`].
+    /// may be repeated.
     pub fn upload_blob(self, path: &'a RemotePath, bytes: Bytes) -> Reply<'a, wire::AppendedBlob> {
         upload::upload_blob(&self.0.0, path, bytes)
     }
 
-    /// Whether the supernodes accept `Patch.appended_blob`, as of the last [registration](Mounts::register).
-    pub fn appends_blobs(self) -> bool {
-        self.0.0.feature_level() >= levels::APPENDED_BLOBS
-    }
-
     /// Whether the supernodes accept `Target.continued_version`, as of the last [registration](Mounts::register).
     pub fn continues_versions(self) -> bool {
-        self.0.0.feature_level() >= levels::KEPT_SAVES
+        self.0.0.has_seen_new_level()
     }
 
     /// Whether the supernodes accept `SetLock.new_epoch` and `SetAttributes.incomplete_digest`, as last reported.
     pub fn fences_writes(self) -> bool {
-        self.0.0.feature_level() >= levels::FENCED_WRITES
-    }
-
-    /// Whether the lock of another client recalls a delegation of the kind `CREATE`, as last reported.
-    pub fn locks_recall_creation(self) -> bool {
-        self.0.0.feature_level() >= levels::KEPT_LOCKS
-    }
-
-    /// Whether the supernodes keep ACLs, and pass them and owners on to new entries. Asks them unless that is known.
-    pub fn keeps_acls(self) -> Reply<'a, bool> {
-        Box::pin(self.0.0.has_level(levels::POSIX_ACCESS))
-    }
-
-    /// The limit on the number of metadata entries, as of the last [registration](Mounts::register).
-    pub fn metadata_entries_max(self) -> usize {
-        if self.0.0.feature_level() >= levels::SAFEGUARDS { usize::MAX } else { proto::metadata::ENTRIES_MAX }
-    }
-
-    /// Whether the supernodes accept `Target.seen`, as of the last [registration](Mounts::register).
-    pub fn merges_metadata(self) -> bool {
-        self.0.0.feature_level() >= levels::SAFEGUARDS
+        self.0.0.has_seen_new_level()
     }
 
     /// The size limit of files that the supernodes store inline, as last reported.

@@ -17,7 +17,7 @@ use crate::client::Client;
 use crate::download::{self, ByteRange, DownloadOptions, Sink};
 use crate::error::Error;
 use crate::names::Entry;
-use crate::routing::{CallSpec, levels};
+use crate::routing::CallSpec;
 use crate::upload::{SendScope, Source, UploadOptions, UploadReceipt};
 
 /// Changes are combined into requests of up to this size.
@@ -67,19 +67,9 @@ impl<'a> Objects<'a> {
         Box::pin(async move { Ok(upload.await?.receipt) })
     }
 
-    /// Whether the supernodes are known to check `Write.assumes_versioning`.
-    pub fn checks_assumptions(self) -> bool {
-        self.0.0.takes_object_batches()
-    }
-
-    /// Fails with `E_FEATURE_LEVEL` unless the supernodes accept versions with an origin.
-    pub fn require_imports(self) -> Reply<'a, ()> {
-        Box::pin(self.0.0.require_level(levels::SAFEGUARDS, "imports"))
-    }
-
     /// Whether the supernodes remember imports, and answer [`Objects::find_import`].
     pub fn remembers_imports(self) -> Reply<'a, bool> {
-        Box::pin(self.0.0.has_level(levels::PAST_IMPORTS))
+        Box::pin(self.0.0.has_new_level())
     }
 
     /// Admin: tells whether a key has ever imported a version.

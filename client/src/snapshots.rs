@@ -1,8 +1,7 @@
 //! Snapshots: fixed states of a whole bucket.
 //!
 //! To read a snapshot, pass a path of the form `/BUCKET@NAME/PATH` to any call that reads. Changes there fail with
-//! `E_READ_ONLY`. Every call needs its rights at the whole bucket, and fails with `E_FEATURE_LEVEL` until all
-//! supernodes run feature level 18.
+//! `E_READ_ONLY`. Every call needs its rights at the whole bucket.
 
 use std::time::Duration;
 

@@ -43,7 +43,7 @@ async fn log_in(exchange: &Exchange) -> Result<Login, Problem> {
         return outcome;
     }
     let outcome = exchange.client(None).login_anonymously().await.map_err(|error| match Problem::from(error) {
-        problem if problem.code == ErrorCode::FeatureLevel || problem.status == StatusCode::FORBIDDEN => {
+        problem if problem.status == StatusCode::FORBIDDEN => {
             Problem::new(StatusCode::FORBIDDEN, ErrorCode::Denied, "anonymous access is not allowed")
         }
         problem => problem,

@@ -9,7 +9,6 @@ use axum::routing::get;
 use client::names::SsoAnswer;
 use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::account::COMMAND_STATE_PREFIX;
-use proto::error::ErrorCode;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
@@ -49,10 +48,7 @@ struct Sso {
 #[utoipa::path(get, path = "/api/v1/sso", tag = "session", security(()),
     responses((status = 200, description = "The identity provider", body = Sso)))]
 async fn get_sso(exchange: Exchange) -> Result<Json<Sso>, Problem> {
-    match exchange.client(None).sso_provider().await {
-        Err(error) if error.error_code() == ErrorCode::FeatureLevel => Ok(Json(Sso { provider: None })),
-        provider => Ok(Json(Sso { provider: provider? })),
-    }
+    Ok(Json(Sso { provider: exchange.client(None).sso_provider().await? }))
 }
 
 #[derive(Default, Deserialize)]

@@ -219,21 +219,13 @@ impl Context {
         Ok(connection(client, &profile.user))
     }
 
-    /// Logs in. An earlier release treated the byte order mark of a password file as part of the password. This
-    /// function therefore also tries the password with the mark.
+    /// Logs in. An earlier release treated the byte order mark of a password file as part of the password, so
+    /// the mark is sent. The supernodes check the password with and without it.
     pub(crate) async fn log_in(&self, client: &Client, user: &str, password: &Secret) -> Result<Login, Failure> {
         if let Some(warning) = password.warning("the password") {
             self.console.warn(&warning);
         }
-        // Current supernodes check the password with and without the mark in one attempt. Older supernodes need two
-        // attempts.
-        if let Some(marked) = password.with_bom() {
-            match client.login(user, &marked).await {
-                Err(error) if error.error_code() == ErrorCode::Login => {}
-                result => return Ok(result?),
-            }
-        }
-        Ok(client.login(user, &password.text).await?)
+        Ok(client.login(user, password.with_bom().as_ref().unwrap_or(&password.text)).await?)
     }
 
     /// Saves newly discovered supernodes in the profile for as long as `client` lives, so that the profile still works

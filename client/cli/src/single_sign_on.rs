@@ -40,7 +40,7 @@ async fn prefer_browser_flow(context: &Context, client: &Client) -> Result<Login
                 return Ok(login);
             }
         }
-        Err(error) if matches!(error.error_code(), ErrorCode::NoGateway | ErrorCode::FeatureLevel) => {
+        Err(error) if error.error_code() == ErrorCode::NoGateway => {
             context.console.note(&format!("using the device flow: {}", Failure::from(error).message));
         }
         Err(error) => return Err(error.into()),

@@ -35,8 +35,7 @@ impl Filesystem {
     /// Registers the mount, and in exclusive mode takes the lease. End it with [`Filesystem::close`].
     ///
     /// # Errors
-    /// The path is not a directory that the caller may use, another mount holds a lease, no supernode answers, or the
-    /// supernodes are older than release 0.3.0.
+    /// The path is not a directory that the caller may use, another mount holds a lease, or no supernode answers.
     pub fn attach(client: Client, options: Options) -> BoxFuture<'static, Result<Self, client::Error>> {
         Self::attach_with_random(client, options, Random::system())
     }

@@ -11,7 +11,6 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::json;
 use crate::names::Pages;
-use crate::routing::levels;
 
 /// The holder of a grant. Displayed as `user NAME`, `group NAME` or `everyone`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
@@ -131,10 +130,10 @@ impl Client {
         remove: Rights,
     ) -> Result<bool, Error> {
         if kind != GrantKind::Path {
-            self.0.require_level(levels::ENTRY_GRANTS, "shares that belong to a file or directory").await?;
+            self.0.require_new_level("shares that belong to a file or directory").await?;
         }
         let kind = match kind {
-            GrantKind::Path if self.0.has_level(levels::ENTRY_GRANTS).await? => wire::GrantKind::Path,
+            GrantKind::Path if self.0.has_new_level().await? => wire::GrantKind::Path,
             // No other kind exists yet.
             GrantKind::Path => wire::GrantKind::Unspecified,
             GrantKind::Share => wire::GrantKind::Entry,
@@ -154,10 +153,7 @@ impl Client {
         let grantee = match grantee.clone() {
             Grantee::User(name) => wire::Grantee { name, ..wire::Grantee::default() },
             Grantee::Group(name) => wire::Grantee { name, group: true, everyone: false },
-            Grantee::Everyone => {
-                self.require_public_read().await?;
-                wire::Grantee { everyone: true, ..wire::Grantee::default() }
-            }
+            Grantee::Everyone => wire::Grantee { everyone: true, ..wire::Grantee::default() },
         };
         let request = wire::ChangeGrantRequest {
             path: path.to_string(),
@@ -174,8 +170,7 @@ impl Client {
         self.grant_pages(path, wire::ListGrantsRequest::default())
     }
 
-    /// Lists the grants to the caller and their groups at or below `path`, in the buckets of other users. Fails with
-    /// `E_FEATURE_LEVEL` below feature level 17.
+    /// Lists the grants to the caller and their groups at or below `path`, in the buckets of other users.
     pub fn list_held_grants(&self, path: &RemotePath) -> Pages<Grant> {
         self.grant_pages(path, wire::ListGrantsRequest { held: true, ..wire::ListGrantsRequest::default() })
     }
@@ -194,11 +189,6 @@ impl Client {
             let client = client.clone();
             let request = wire::ListGrantsRequest { path: path.clone(), page_token, everyone, held, with_paused: true };
             async move {
-                if held {
-                    client.0.require_level(levels::BROWSING, "lists of held grants").await?;
-                } else if everyone {
-                    client.require_public_read().await?;
-                }
                 let reply = client.read("list grants", request).await?;
                 Ok((parse_grants(reply.grants)?, reply.next_page_token))
             }

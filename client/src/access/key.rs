@@ -38,8 +38,8 @@ pub struct AccessKey {
     /// The remaining lifetime: zero if the key has expired, `None` if it never expires.
     #[serde(rename = "expires_in_millis", serialize_with = "json::millis")]
     pub expires_in: Option<Duration>,
-    /// When the key last logged in; `None` if it has not done so since feature level 17. A gateway logs in again after
-    /// 5 minutes, and other clients when their token expires.
+    /// When the key last logged in; `None` if no login is recorded. A gateway logs in again after 5 minutes, and
+    /// other clients when their token expires.
     #[serde(rename = "last_used_millis")]
     pub last_used: Option<WallTime>,
 }
@@ -98,10 +98,6 @@ impl Client {
     /// `Denied` if the caller uses an access key, `NotFound` if the user has no right at or below the path, `Full` if
     /// the user has too many keys, `Conflict` if a different key has the chosen id.
     pub async fn create_key(&self, key: NewKey) -> Result<CreatedKey, Error> {
-        // An older supernode would ignore these fields, and create a random key.
-        if !key.name.is_empty() || key.credentials.is_some() {
-            self.require_public_read().await?;
-        }
         let chosen = key.credentials.as_ref();
         // The supernodes would take two empty values as a request for a random key.
         if chosen.is_some_and(|chosen| chosen.id().is_empty()) {

@@ -94,7 +94,7 @@ impl NewShare {
         (self.lifetime, self.has_explicit_lifetime) = (lifetime, true);
     }
 
-    /// Makes recipients enter `password`. It must follow the rules for the passwords of users. Needs feature level 17.
+    /// Makes recipients enter `password`. It must follow the rules for the passwords of users.
     pub fn set_password(&mut self, password: impl Into<String>) {
         self.password = Some(Password(password.into()));
     }
@@ -132,12 +132,11 @@ impl Client {
     pub async fn create_share(&self, share: NewShare) -> Result<CreatedShare, Error> {
         let call = "create share link";
         if let Some(Password(password)) = &share.password {
-            // The supernodes would take an empty password as none, and older ones would ignore any password.
+            // The supernodes would take an empty password as none.
             proto::account::check_password(password).map_err(|reason| Error::Call {
                 call,
                 source: Box::new(RpcError::new(Kind::Invalid, ErrorCode::Password, reason)),
             })?;
-            self.require_file_sharing().await?;
         }
         let random = format!("{:032x}", u128::from_be_bytes(self.0.settings.seams.random.bytes()));
         let request = wire::CreateShareRequest {
@@ -167,8 +166,7 @@ impl Client {
         Ok(reply.shares.into_iter().map(Share::from).collect())
     }
 
-    /// Lists the unexpired links at or below `path` that the caller has created or manages, sorted by path. Needs
-    /// feature level 13.
+    /// Lists the unexpired links at or below `path` that the caller has created or manages, sorted by path.
     pub fn list_shares_below(&self, path: &RemotePath) -> Pages<Share> {
         let (client, path) = (self.clone(), path.to_string());
         Pages::new(move |page_token| {

@@ -43,14 +43,13 @@ pub struct BucketDetails {
     pub allowed_extensions: Vec<String>,
     /// `None` if the bucket uses no S3 tier.
     pub tier: Option<TierPolicy>,
-    /// `None` if the supernodes do not support erasure coding.
+    /// `None` for a code that this build does not support.
     #[serde(serialize_with = "json::optional_text")]
     pub erasure: Option<Erasure>,
     /// The age of a file at which it is coded; `None` without a code.
     #[serde(rename = "erasure_after_millis", serialize_with = "json::millis")]
     pub erasure_after: Option<Duration>,
-    /// Whether files are converted even if fewer nodes, hosts or zones may then fail. `None` if the supernodes do not
-    /// support the setting.
+    /// Whether files are converted even if fewer nodes, hosts or zones may then fail.
     pub accept_lower_tolerance: Option<bool>,
     /// Versioning, its limits and object lock.
     #[serde(flatten)]
@@ -58,8 +57,7 @@ pub struct BucketDetails {
     /// How long deleted and replaced files stay in the trash. Zero: the trash is off. `None`: the supernodes' default.
     #[serde(rename = "trash_millis", serialize_with = "json::millis")]
     pub trash: Option<Duration>,
-    /// Whether a write that would exceed a quota is refused, instead of purging the oldest trash. This field, `links`
-    /// and `public` are `None` if the supernodes do not report them.
+    /// Whether a write that would exceed a quota is refused, instead of purging the oldest trash.
     pub trash_strict: Option<bool>,
     /// Whether share links can be created and used.
     pub links: Option<bool>,
@@ -68,14 +66,14 @@ pub struct BucketDetails {
     pub link_max_age: Option<Duration>,
     /// Whether grants to everyone are allowed.
     pub public: Option<bool>,
-    /// The schedule of snapshots; `None` if the supernodes do not support them.
+    /// The schedule of snapshots.
     #[serde(serialize_with = "json::optional_text")]
     pub snapshots: Option<SnapshotSchedule>,
     /// The number of snapshots; 0 unless the caller may list the whole bucket.
     pub snapshot_count: u32,
-    /// Whether the bucket records a change feed; `None` if the supernodes do not support it.
+    /// Whether the bucket records a change feed.
     pub changes: Option<bool>,
-    /// The parts of `used`. `None` if the usage is hidden, or if the supernodes do not report them.
+    /// The parts of `used`. `None` if the usage is hidden.
     #[serde(rename = "bucket_usage")]
     pub usage: Option<UsageBreakdown>,
 }

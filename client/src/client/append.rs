@@ -30,7 +30,7 @@ impl Client {
     /// to write.
     ///
     /// # Errors
-    /// The path is in a snapshot, or is not a regular file with its content. `E_FEATURE_LEVEL` from older supernodes.
+    /// The path is in a snapshot, or is not a regular file with its content.
     pub fn check_append<'a>(&'a self, path: &'a RemotePath) -> BoxFuture<'a, Result<Option<Entry>, Error>> {
         upload::check_append(&self.0, path)
     }

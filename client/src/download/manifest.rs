@@ -68,7 +68,6 @@ pub(super) struct Version {
     pub(super) has_patches: bool,
     /// The patches of the reply, until they are taken.
     window: Option<Arc<Window>>,
-    /// 0 if the supernodes are too old to report it.
     lineage: u64,
     /// Set once a renewal of the ticket has found another part. Shared with the copies of this value.
     is_outdated: Arc<AtomicBool>,
@@ -471,7 +470,7 @@ impl Version {
             Ok(reply) if reply.entry.as_ref().map(|entry| entry.version) != version => {
                 Err(Error::protocol("a different version than requested"))
             }
-            Err(gone) if gone.kind() == Kind::NotFound && self.lineage != 0 => match send(of_current).await {
+            Err(gone) if gone.kind() == Kind::NotFound => match send(of_current).await {
                 Ok(current) if self.is_prefix_of(&current) => Ok(current),
                 Err(error) if error.kind().is_passing() => Err(error),
                 _ => Err(gone),

@@ -11,7 +11,7 @@ impl Client {
     /// Returns the token that has only the rights of everyone. Only a gateway may call this.
     ///
     /// # Errors
-    /// `E_FEATURE_LEVEL` if the supernodes do not support public read.
+    /// `Denied` without a gateway's certificate.
     pub fn login_anonymously(&self) -> BoxFuture<'_, Result<Login, Error>> {
         Box::pin(async { self.read("anonymous login", LoginAnonymouslyRequest {}).await?.try_into() })
     }

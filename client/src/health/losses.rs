@@ -19,19 +19,12 @@ pub(super) fn check(report: &Report, found: &mut Vec<Problem>) {
         let text = format!("the recovery of {} is not confirmed", backup.unconfirmed.join(", "));
         add(text, "review it with `dbfs backup report`, then run `dbfs backup confirm`");
     }
-    let (retired, blocking) = report.replication.as_ref().map_or((0, 0), |it| (it.files_lost, it.files_blocking_drain));
-    let Some(losses) = &report.losses else {
-        // Supernodes that do not record losses yet count only those of retired clusters.
-        if retired > 0 {
-            let fix = "upgrade all supernodes, then run `dbfs heal status --files`";
-            add(format!("{} lost with a retired cluster", human::count(retired, "file")), fix);
-        }
-        return;
-    };
+    let Some(losses) = &report.losses else { return };
     if losses.versions > 0 {
         let (versions, size) = (human::count(losses.versions, "stored version"), losses.size);
         add(format!("the content of {versions} ({size}) is lost: `dbfs heal status --files` names the files"), REMEDY);
     }
+    let blocking = report.replication.as_ref().map_or(0, |it| it.files_blocking_drain);
     if blocking > 0 {
         add(format!("the drain of a cluster is blocked by {}", human::count(blocking, "lost version")), REMEDY);
     }

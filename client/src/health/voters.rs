@@ -10,26 +10,22 @@ use super::{Health, Problem};
 use crate::names::{ClusterState, Member, NodeState, Replication, Report, Safety, VotePolicy};
 use crate::status::REPORT_AGE_MAX;
 
-const UPGRADE: &str = "upgrade the servers, which then spread their voters automatically";
-
 pub(super) fn check(report: &Report, found: &mut Vec<Problem>) {
     let names = &report.installation.names;
     let supernodes = Electorate::new(names.members.iter(), names.members.iter());
-    found.extend(supernodes.check_spread("the supernodes", names.voters_wanted, report.supernodes_spread_voters));
+    found.extend(supernodes.check_spread("the supernodes", names.voters_wanted));
     let is_recent = |cluster: &&ClusterState| cluster.report_age.is_some_and(|age| age <= REPORT_AGE_MAX);
     for cluster in report.installation.clusters.iter().filter(is_recent) {
         let safety = report.safety_of(&cluster.name);
-        let spreads = safety.voters_configured.is_some();
         let group = format!("cluster {}", cluster.name);
-        found.extend(Electorate::of_cluster(cluster).check_spread(&group, cluster.voters_wanted, spreads));
+        found.extend(Electorate::of_cluster(cluster).check_spread(&group, cluster.voters_wanted));
         found.extend(check_promise(cluster, &safety));
         for (store, shards) in &safety.misplaced_shards {
             let shards = human::count(*shards, "shard");
             let text = format!("store {store} has {shards} with a majority of the replicas on one host or in one zone");
-            found.push(match (spreads, cluster.balance.paused) {
-                (false, _) => Problem::new(Health::Healthy, text, UPGRADE),
-                (true, true) => Problem::new(Health::Healthy, text, "`dbfs rebalance start` lets the replicas move"),
-                (true, false) => Problem::new(Health::Degraded, text, "wait for the moves: see `dbfs kv info STORE`"),
+            found.push(match cluster.balance.paused {
+                true => Problem::new(Health::Healthy, text, "`dbfs rebalance start` lets the replicas move"),
+                false => Problem::new(Health::Degraded, text, "wait for the moves: see `dbfs kv info STORE`"),
             });
         }
     }
@@ -61,7 +57,7 @@ impl<'a> Electorate<'a> {
         Concentration::least(count, &with(VotePolicy::Preferred), &with(VotePolicy::Automatic))
     }
 
-    fn check_spread(&self, group: &str, wanted: u32, spreads: bool) -> Option<Problem> {
+    fn check_spread(&self, group: &str, wanted: u32) -> Option<Problem> {
         let total = self.voters.len();
         let now = Concentration::of(&self.voters);
         let problem = |possible: Option<Concentration>, health, fix| {
@@ -84,8 +80,7 @@ impl<'a> Electorate<'a> {
         let wait =
             "wait for the votes to move; if they do not, check the other members and their space under `data_dir`";
         let clear_policies = "undo `dbfs cluster add-voter` or `remove-voter` with `dbfs node undrain`";
-        let (health, fix) = if spreads { (Health::Degraded, wait) } else { (Health::Healthy, UPGRADE) };
-        problem(self.attainable(count), health, fix)
+        problem(self.attainable(count), Health::Degraded, wait)
             .or_else(|| problem(Concentration::least(count, &[], &all), Health::Healthy, clear_policies))
             .or_else(|| problem(self.attainable(3), Health::Healthy, "add members elsewhere, or set `voters` to 3"))
     }
@@ -160,7 +155,6 @@ mod tests {
         assert_problem(&uneven, Health::Degraded, "are in zone a");
         uneven.installation.clusters[0].nodes[3].member.vote_policy = VotePolicy::Excluded;
         assert_problem(&uneven, Health::Healthy, "undrain");
-        assert_problem(&report("aabc", 3, None), Health::Healthy, "upgrade");
         assert_problem(&report("aaabc", 5, Some(5)), Health::Healthy, "set `voters` to 3");
     }
 

@@ -120,11 +120,6 @@ fn find_obstacle(store: &str, shard: &ShardInfo) -> Option<RpcError> {
     if shard.survivor.is_some() {
         return None;
     }
-    // Older servers report a survivor's keys, but not its log.
-    if shard.keys > 0 {
-        let message = format!("the servers cannot rebuild {subject} yet");
-        return Some(RpcError::new(Kind::Conflict, ErrorCode::FeatureLevel, message).hint("upgrade all servers"));
-    }
     let hint =
         format!("restore it with `dbfs backup restore DIR --kv {store}`, or empty it with `dbfs kv reset {store}`");
     Some(RpcError::new(Kind::Corrupt, ErrorCode::KvLost, format!("no replica of {subject} has survived")).hint(hint))

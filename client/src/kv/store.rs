@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::error::Kind;
 use common::time::WallTime;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
@@ -89,36 +88,16 @@ impl Store {
         self.execute_one(batch::put(key.as_ref(), value.as_ref(), Some(ttl))).await.map(drop)
     }
 
-    /// Sets a key that expires at `deadline`. Until all nodes are upgraded, the key gets the time to live that remains
-    /// by this machine's clock.
+    /// Sets a key that expires at `deadline`.
     pub async fn put_with_deadline(
         &self,
         key: impl AsRef<[u8]>,
         value: impl AsRef<[u8]>,
         deadline: WallTime,
     ) -> Result<(), Error> {
-        let mut put = wire::Put { value: Bytes::copy_from_slice(value.as_ref()), ..wire::Put::default() };
-        match self.knows_deadlines(shard_of(key.as_ref(), self.open.shard_count())).await? {
-            true => put.deadline_millis = Some(deadline.as_millis()),
-            false => put.ttl_millis = Some(deadline.as_millis().saturating_sub(self.open.clock().wall().as_millis())),
-        }
+        let value = Bytes::copy_from_slice(value.as_ref());
+        let put = wire::Put { value, deadline_millis: Some(deadline.as_millis()), ..wire::Put::default() };
         self.execute_one(batch::operation(key.as_ref(), Some(Change::Put(put)))).await.map(drop)
-    }
-
-    /// An older node would ignore a deadline, and keep the key forever. Shards learn deadlines and batches at the same
-    /// feature level, so an empty batch is the test.
-    fn knows_deadlines(&self, shard: u32) -> BoxFuture<'_, Result<bool, Error>> {
-        let probe = move || async move {
-            let batches = vec![wire::Batch::default()];
-            let empty = wire::ExecuteBatchesRequest { shard, batches, ..Default::default() };
-            let message = |target| wire::ExecuteBatchesRequest { target: Some(target), ..empty.clone() };
-            match self.open.request(Route { stale: false, ..self.route("read", shard) }, message).await {
-                Err(error) if error.kind() == Kind::Invalid => Ok(false),
-                outcome => outcome.map(|_| true),
-            }
-        };
-        let known = self.open.knows_deadlines.get(shard as usize).expect("there is a cell for every shard");
-        Box::pin(async move { known.get_or_try_init(probe).await.copied() })
     }
 
     /// Deletes a key, and returns whether it existed.

@@ -41,8 +41,6 @@ pub(super) struct OpenStore {
     pub(super) shards: Vec<RemoteGroup>,
     /// Each shard's read queue and write queue. Reads have their own queue, so that they do not wait for a disk flush.
     pub(super) queues: Vec<(Queue, Queue)>,
-    /// For each shard, whether it accepts wall-clock deadlines.
-    pub(super) knows_deadlines: Vec<OnceCell<bool>>,
     pub(super) sessions: WriteSessions,
     /// Whether the leader of a shard has served a request. From then on, requests wait longer for a leader.
     pub(super) has_made_progress: AtomicBool,
@@ -103,7 +101,6 @@ impl OpenStore {
             let store = Self {
                 shards: (0..definition.shards).map(group).collect(),
                 queues: (0..definition.shards).map(|_| Default::default()).collect(),
-                knows_deadlines: vec![OnceCell::new(); definition.shards as usize],
                 current: Mutex::new(Arc::new(Ticket::new(&reply, client.0.settings.seams.clock.now()))),
                 client,
                 name: definition.name,

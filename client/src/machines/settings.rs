@@ -18,7 +18,7 @@ impl Client {
     /// Admin: the settings that all machines of `dbfs server` apply, without secrets, and each machine's progress.
     ///
     /// # Errors
-    /// `Denied`; `E_FEATURE_LEVEL` below feature level 21.
+    /// `Denied`.
     pub async fn shared_settings(&self) -> Result<wire::GetSettingsReply, Error> {
         self.0.ask(CallSpec::leader("read the settings", self.0.supernodes()), wire::GetSettingsRequest {}).await
     }

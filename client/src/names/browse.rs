@@ -1,5 +1,4 @@
-//! Sorted listings, looser searches, and the details of entries. Each option but the times of a search needs feature
-//! level 17 of the supernodes, and fails with `E_FEATURE_LEVEL` below it.
+//! Sorted listings, looser searches, and the details of entries.
 
 use std::sync::{Arc, OnceLock};
 
@@ -11,7 +10,6 @@ use proto::rights::Rights;
 use super::{Entry, ListOptions, Pages, SearchQuery};
 use crate::client::Client;
 use crate::error::Error;
-use crate::routing::levels;
 
 /// The order of a listing. Directories come before files, and equal entries are ordered by name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -118,7 +116,6 @@ impl TryFrom<wire::Entry> for DetailedEntry {
 impl Client {
     /// Like [`Client::stat`], with the details of the entry.
     pub async fn stat_with_details(&self, path: &RemotePath) -> Result<DetailedEntry, Error> {
-        self.require_browsing().await?;
         self.0.stat(wire::StatRequest { path: path.to_string(), details: true }).await?.try_into()
     }
 
@@ -142,14 +139,6 @@ impl Client {
         self.search_pages(query.into_request(path), further)
     }
 
-    /// Checks that the supernodes support [`BrowseOptions`], [`SearchOptions`] and the details of entries.
-    ///
-    /// # Errors
-    /// `E_FEATURE_LEVEL` if they do not.
-    pub async fn require_browsing(&self) -> Result<(), Error> {
-        self.0.require_level(levels::BROWSING, "sorted listings, details and the options of searches").await
-    }
-
     pub(super) fn list_pages<T>(&self, request: wire::ListRequest) -> Pages<T>
     where
         T: TryFrom<wire::Entry, Error = Error> + Send + 'static,
@@ -160,11 +149,8 @@ impl Client {
             let (client, total) = (client.clone(), Arc::clone(&reported));
             let request = wire::ListRequest { page_token, ..request.clone() };
             async move {
-                if request.order() != wire::ListOrder::Unspecified || request.descending || request.details {
-                    client.require_browsing().await?;
-                }
                 if request.order() == wire::ListOrder::Mtime {
-                    client.0.require_level(levels::MTIME_ORDER, "listings in order of modification time").await?;
+                    client.0.require_new_level("listings in order of modification time").await?;
                 }
                 let reply: wire::ListReply = client.read("list", request).await?;
                 total.get_or_init(|| reply.total_entries);
@@ -184,9 +170,6 @@ impl Client {
         Pages::new(move |page_token| {
             let (client, request) = (client.clone(), wire::SearchRequest { page_token, ..request.clone() });
             async move {
-                if request.ignore_case || request.words || request.directories || request.details {
-                    client.require_browsing().await?;
-                }
                 let mut reply: wire::SearchReply = client.read("search", request).await?;
                 reply.entries.retain(|entry| further.matches_time(entry));
                 Ok((parse_entries(reply.entries)?, reply.next_page_token))

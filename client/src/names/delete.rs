@@ -15,7 +15,6 @@ use super::{ListOptions, Pages};
 use crate::client::Client;
 use crate::error::Error;
 use crate::json;
-use crate::routing::levels;
 
 /// The maximum number of passes when a directory is deleted file by file. Later passes find files that were added
 /// meanwhile.
@@ -83,7 +82,7 @@ impl Client {
         Box::pin(async move {
             let mut total = Deleted { files: 0, size: ByteCount::new(0), snapshot: None };
             let mut is_listed = false;
-            let part_of = if self.0.has_level(levels::FULL_RESTORES).await? { directory.as_str() } else { "" };
+            let part_of = if self.0.has_new_level().await? { directory.as_str() } else { "" };
             for pass in 0..PASSES_MAX {
                 // The supernodes delete the directory markers themselves, unless there are very many.
                 let files =

@@ -37,8 +37,7 @@ pub struct SsoIdentities {
 }
 
 impl SsoIdentities {
-    /// Whether `user` has `password_hash`, as after [`Client::import_user`]. Always false with supernodes of 0.4.0 or
-    /// earlier.
+    /// Whether `user` has `password_hash`, as after [`Client::import_user`]. Always false with supernodes of 0.4.0.
     pub fn has_credential(&self, user: &str, password_hash: &str) -> bool {
         self.credential_digests
             .get(user)
@@ -50,7 +49,7 @@ impl Client {
     /// Admin: reads the settings of single sign-on and the identities of all its users.
     ///
     /// # Errors
-    /// `Denied`; `E_FEATURE_LEVEL` from older supernodes.
+    /// `Denied`.
     pub async fn sso_identities(&self) -> Result<SsoIdentities, Error> {
         let mut all = SsoIdentities::default();
         let mut page_token = String::new();

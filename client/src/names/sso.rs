@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use common::error::Kind;
 use proto::access::v1 as wire;
-use proto::error::{ErrorCode, RpcError};
 
 use super::sso_answer::SsoAnswer;
 use super::user::Login;
@@ -36,7 +34,7 @@ impl Client {
     /// The display name of the identity provider; `None` if single sign-on is not set up. Needs no login.
     ///
     /// # Errors
-    /// `E_FEATURE_LEVEL` from older supernodes.
+    /// No supernode answers.
     pub async fn sso_provider(&self) -> Result<Option<String>, Error> {
         let spec = CallSpec::member("describe single sign-on", self.0.supernodes());
         Ok(self.0.ask(spec, wire::DescribeSsoRequest {}).await?.provider)
@@ -45,7 +43,7 @@ impl Client {
     /// Begins the code flow if there is a `redirect_url`, and otherwise the device flow.
     ///
     /// # Errors
-    /// `E_SSO` if single sign-on is not set up, `E_SSO_PROVIDER`, `E_FEATURE_LEVEL`.
+    /// `E_SSO` if single sign-on is not set up, `E_SSO_PROVIDER`.
     pub async fn begin_sso(&self, redirect_url: Option<&str>) -> Result<SsoAttempt, Error> {
         let redirect_url = redirect_url.unwrap_or_default().to_owned();
         self.begin_attempt(wire::BeginSsoRequest { redirect_url, paste_code: false }).await
@@ -56,13 +54,7 @@ impl Client {
     /// # Errors
     /// `E_NO_GATEWAY`, and the same as for [`Client::begin_sso`].
     pub async fn begin_sso_with_login_code(&self) -> Result<SsoAttempt, Error> {
-        let attempt = self.begin_attempt(wire::BeginSsoRequest { paste_code: true, ..Default::default() }).await?;
-        if !attempt.user_code.is_empty() {
-            let message = "the supernodes are too old for the browser flow";
-            let source = Box::new(RpcError::new(Kind::Invalid, ErrorCode::FeatureLevel, message));
-            return Err(Error::Call { call: "single sign-on", source });
-        }
-        Ok(attempt)
+        self.begin_attempt(wire::BeginSsoRequest { paste_code: true, ..Default::default() }).await
     }
 
     async fn begin_attempt(&self, request: wire::BeginSsoRequest) -> Result<SsoAttempt, Error> {

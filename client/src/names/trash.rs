@@ -14,7 +14,6 @@ use super::{Entry, Pages};
 use crate::client::Client;
 use crate::error::Error;
 use crate::json;
-use crate::routing::levels;
 
 /// A deleted or replaced file, or a deleted directory, that can be restored.
 ///
@@ -106,9 +105,6 @@ impl Client {
         Pages::new(move |page_token| {
             let (client, request) = (client.clone(), wire::ListRequest { page_token, ..request.clone() });
             async move {
-                if request.children_of.is_some() {
-                    client.0.require_level(levels::SAFEGUARDS, "the entries of deleted directories").await?;
-                }
                 let reply: wire::ListReply = client.read("list trash", request).await?;
                 let items: Result<_, Error> = reply.items.into_iter().map(TrashItem::try_from).collect();
                 Ok((items?, reply.next_page_token))
@@ -129,8 +125,7 @@ impl Client {
 
     /// Restores one file or directory from inside the deleted directory `id`. `part` is the original path of the entry
     /// to restore. The entry is restored to that path, or to `to` if given. The directory's other content stays in the
-    /// trash. Pass only a part that [`Client::trash_entries`] or [`Client::trash_children`] has listed, because older
-    /// supernodes would restore the whole directory.
+    /// trash.
     ///
     /// # Errors
     /// The same as for [`Client::restore`].

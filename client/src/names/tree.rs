@@ -14,7 +14,7 @@ use proto::names::v1::{self as wire, ExistingDirectory};
 use super::{Entry, Installation, ListOptions, NodeOrder, Pages, SearchOptions, SearchQuery};
 use crate::client::Client;
 use crate::error::Error;
-use crate::routing::{CallSpec, levels};
+use crate::routing::CallSpec;
 
 impl Client {
     /// Returns the entry at `path`.
@@ -91,7 +91,7 @@ impl Client {
             if metadata.is_empty() {
                 return self.make_directory(path, metadata).await;
             }
-            if self.0.has_level(levels::FULL_RESTORES).await? {
+            if self.0.has_new_level().await? {
                 return self.send_directory(path, metadata, existing).await;
             }
             let metadata = match self.stat(path).await {

@@ -98,18 +98,10 @@ impl Router {
         })
     }
 
-    /// Whether the supernodes know `BatchGetObject` and `Write.assumes_versioning`.
-    pub(crate) fn takes_object_batches(&self) -> bool {
-        self.feature_level() >= super::levels::PUBLIC_READ
-    }
-
     pub(crate) fn get_object(
         self: &Arc<Self>,
         request: objects::GetObjectRequest,
     ) -> BoxFuture<'_, Result<objects::GetObjectReply, Error>> {
-        if !self.takes_object_batches() {
-            return Box::pin(self.ask(CallSpec::any("get object", self.supernodes()), request));
-        }
         Box::pin(self.enqueue(objects::GetObjectRequest { request_id: self.item_request_id(), ..request }))
     }
 

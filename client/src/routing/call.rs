@@ -214,15 +214,14 @@ impl Router {
         self.learn_members(&reply);
         self.set_small_file_bytes_max(reply.inline_file_bytes_max);
         *self.chunk_bytes_min.lock() = reply.chunk_bytes_min;
-        self.queues.takes_batches.store(reply.takes_batches, Ordering::Relaxed);
         self.queues.feature_level.store(reply.feature_level, Ordering::Relaxed);
         let now = ClusterTime::from_millis(reply.names_time_millis);
         self.names_clock.set(now, &self.settings.seams.clock);
         Ok(now)
     }
 
-    /// The feature level of the supernodes, as last reported; 0 before the first `hello`, and below level 16.
-    pub(crate) fn feature_level(&self) -> u32 {
+    /// The feature level of the supernodes, as last reported; 0 before the first `hello`.
+    pub(super) fn feature_level(&self) -> u32 {
         self.queues.feature_level.load(Ordering::Relaxed)
     }
 

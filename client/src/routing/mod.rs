@@ -15,7 +15,7 @@ mod enter;
 mod forwarding;
 mod home;
 mod key_login;
-pub(crate) mod levels;
+mod levels;
 mod login_pools;
 mod members;
 mod node_health;
@@ -95,7 +95,7 @@ pub(crate) struct Router {
     /// The trace to which all requests of this client belong.
     pub(crate) trace: TraceParent,
     names_clock: Arc<NamesClock>,
-    /// The smallest chunk size that the supernodes recommend; `None` if they predate the setting.
+    /// The smallest chunk size that the supernodes recommend; `None` before the first `hello`.
     chunk_bytes_min: Arc<Mutex<Option<u64>>>,
     queues: RequestQueues,
     pub(crate) throttle: Throttle,

@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use common::time::Instant;
@@ -42,7 +42,7 @@ pub(crate) struct StoredFile {
     pub(crate) places: Arc<[names::GroupPlace]>,
 }
 
-/// The queues of one client, and the batching capabilities of the supernodes.
+/// The queues of one client, and the limit and the level that the supernodes have reported.
 #[derive(Default)]
 pub(super) struct RequestQueues {
     pub(super) shared: Arc<SharedQueues>,
@@ -51,8 +51,6 @@ pub(super) struct RequestQueues {
     pub(super) deletions: RequestQueue<names::Deletion, names::DeleteReply>,
     /// The size limit for inline files; 0 while they are disabled.
     pub(super) small_file_bytes_max: AtomicU64,
-    /// Whether the supernodes support batched stats, resolves and deletions.
-    pub(super) takes_batches: AtomicBool,
     /// As in `HelloReply`.
     pub(super) feature_level: AtomicU32,
     /// Each call in progress holds a clone, so the reference count gives the number of calls.
@@ -76,7 +74,6 @@ impl RequestQueues {
         Self {
             shared,
             small_file_bytes_max: self.small_file_bytes_max.load(Ordering::Relaxed).into(),
-            takes_batches: self.takes_batches.load(Ordering::Relaxed).into(),
             feature_level: self.feature_level.load(Ordering::Relaxed).into(),
             ..Self::default()
         }
@@ -87,10 +84,10 @@ impl RequestQueues {
         Arc::clone(&self.calls)
     }
 
-    /// Like [`RequestQueues::begin_call`], but returns `None` unless the call can bypass the queues. It can if no other
-    /// call is in progress, or if the supernodes do not support batches.
+    /// Like [`RequestQueues::begin_call`], but returns `None` if another call is in progress. The caller then uses the
+    /// queues.
     pub(super) fn try_begin_direct_call(&self) -> Option<Arc<()>> {
-        (Arc::strong_count(&self.calls) == 1 || !self.takes_batches.load(Ordering::Relaxed)).then(|| self.begin_call())
+        (Arc::strong_count(&self.calls) == 1).then(|| self.begin_call())
     }
 }
 

@@ -1,8 +1,7 @@
 //! Batches four control calls (open, plan, seal and manifest) when small files are transferred concurrently.
 //!
 //! A batch is only a first attempt. All four calls are idempotent, so an item without a reply is repeated as a single
-//! call, which retries, renews tickets and reports errors. This fallback also covers servers that do not support batch
-//! calls.
+//! call, which retries, renews tickets and reports errors.
 
 use std::sync::Arc;
 use std::time::Duration;

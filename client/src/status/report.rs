@@ -32,32 +32,30 @@ pub struct Report {
     pub installation: Installation,
     /// More details, by cluster name.
     pub safety: BTreeMap<String, Safety>,
-    /// False if the supernodes are too old to spread their voters over hosts and zones.
-    pub(crate) supernodes_spread_voters: bool,
     /// Whether the supernodes have `voters: 0`, so that their number of voters follows their number of members.
     pub supernodes_have_automatic_voters: bool,
     /// One message for each running Raft group that the installation refuses. A group is refused if it was founded
     /// twice or belongs to another installation.
     pub group_conflicts: Vec<String>,
-    /// The names of the retired clusters, which cannot be used again. Empty if the servers are too old to list them.
+    /// The names of the retired clusters, which cannot be used again.
     pub retired_clusters: Vec<String>,
-    /// `None` if the caller is not an administrator, or until all supernodes support shared access.
+    /// `None` if the caller is not an administrator.
     pub access: Option<AccessStatus>,
-    /// `None` if the caller is not an administrator, or until all supernodes support backups.
+    /// `None` if the caller is not an administrator.
     pub backup: Option<BackupStatus>,
     /// The divergences that no administrator has confirmed. Empty if the caller is not an administrator.
     pub divergences: Vec<Divergence>,
-    /// `None` if the caller is not an administrator, or until all supernodes record lost content.
+    /// `None` if the caller is not an administrator.
     pub losses: Option<LossStatus>,
-    /// `None` if the caller is not an administrator, or until all supernodes support replication.
+    /// `None` if the caller is not an administrator.
     pub replication: Option<ReplicationStatus>,
-    /// `None` if the caller is not an administrator, or until all supernodes support snapshots.
+    /// `None` if the caller is not an administrator.
     pub snapshots: Option<SnapshotStatus>,
-    /// `None` if the caller is not an administrator, or until all supernodes support patches.
+    /// `None` if the caller is not an administrator.
     pub patches: Option<PatchStatus>,
     /// Empty if the caller is not an administrator.
     pub(crate) stuck_folds: Vec<wire::StuckFold>,
-    /// `None` if the caller may not write, if the servers are too old, and until a cluster has reported its disks.
+    /// `None` if the caller may not write, and until a cluster has reported its disks.
     pub space: Option<SpaceStatus>,
     /// The buckets whose trash is in the way of writers who may not purge it. Only for their owners and administrators.
     pub(crate) refused_writes: Vec<wire::RefusedWrites>,
@@ -69,7 +67,7 @@ pub struct Report {
     pub(crate) stalled_servers: Vec<String>,
     /// The servers whose metadata disk has less free space than its reserve.
     pub(crate) full_servers: Vec<String>,
-    /// While there is no leader: the supernodes that answered this client. Empty if they are too old to say.
+    /// While there is no leader: the supernodes that answered this client.
     pub answering_supernodes: Vec<NodeId>,
     /// The key-value stores, in order of name. Empty if the caller is not an administrator.
     pub stores: Vec<StoreSummary>,
@@ -99,7 +97,7 @@ pub struct Report {
 #[non_exhaustive]
 pub struct Safety {
     /// The number of chunks whose copies are spread over fewer zones or hosts than the cluster's nodes would allow.
-    /// `None` if the chunks have not been counted yet, or if the servers are too old to count them.
+    /// `None` if the chunks have not been counted yet.
     pub misplaced_chunks: Option<u64>,
     /// Why misplaced chunks are not being moved; empty if they are being moved or none are misplaced.
     pub misplaced_held_because: String,
@@ -107,8 +105,7 @@ pub struct Safety {
     pub unreadable_unknown_because: String,
     /// Why the drain of a disk is blocked, by node and directory.
     pub blocked_disk_drains: BTreeMap<(NodeId, String), String>,
-    /// The setting `chunkserver.voters` of the cluster's leader; 0 for automatic. `None` if the servers are too old to
-    /// spread voters over hosts and zones.
+    /// The setting `chunkserver.voters` of the cluster's leader; 0 for automatic. `None` without a report.
     pub voters_configured: Option<u32>,
     /// Whether an erasure code or a replication factor promises to survive two failures. Only for administrators.
     pub promises_two_failures: bool,
@@ -187,7 +184,6 @@ impl From<Installation> for Report {
         Self {
             installation,
             safety: BTreeMap::new(),
-            supernodes_spread_voters: false,
             supernodes_have_automatic_voters: false,
             backup: None,
             divergences: Vec::new(),
@@ -256,7 +252,6 @@ impl TryFrom<wire::StatusReply> for Report {
             machines: wire.machines.iter().cloned().map(Machine::from).collect(),
             settings_notices: wire.machines.iter().flat_map(notices_of).collect(),
             settings_differences: Vec::new(),
-            supernodes_spread_voters: wire.names.as_ref().is_some_and(|names| names.spreads_voters),
             supernodes_have_automatic_voters: wire.names.as_ref().is_some_and(|names| names.automatic_voters),
             broken_links: broken_links::confirmed(&wire),
             stalled_servers: broken_links::servers_with(&wire, |member| member.disk_stalled),

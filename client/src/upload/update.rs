@@ -9,6 +9,7 @@ use std::sync::Arc;
 use common::error::Kind;
 use common::path::RemotePath;
 use md5::{Digest, Md5};
+use proto::error::ErrorCode;
 use proto::metadata::S3_MD5;
 use proto::objects::WRITE_KEY;
 use proto::objects::v1::{Attributes, ByPath, Digests, Object, Write};
@@ -24,7 +25,7 @@ use crate::task::run_blocking;
 const HASH_STEP_BYTES: u64 = 32 << 20;
 
 /// The metadata entry that announces an update of the file at `path`. Returns `None` if `metadata` describes another
-/// kind of write, if there is no file that the caller can read, or if the supernodes do not know the entry.
+/// kind of write, or if there is no file that the caller can read.
 pub(super) async fn announce(
     router: &Router,
     path: &RemotePath,
@@ -37,10 +38,11 @@ pub(super) async fn announce(
         return Ok(None);
     }
     let current = match describe(router, path, None).await {
-        Err(error) if matches!(error.kind(), Kind::NotFound | Kind::Denied | Kind::Conflict) => None,
+        Err(error) if matches!(error.kind(), Kind::NotFound | Kind::Denied | Kind::Conflict) => return Ok(None),
+        // The upload reports an invalid path itself.
+        Err(error) if error.error_code() == ErrorCode::Path => return Ok(None),
         described => described?,
     };
-    let Some(current) = current else { return Ok(None) };
     let (mut attributes, mut by_path) = (Attributes::default(), ByPath { update: true, seen, ..ByPath::default() });
     if let Some(source) = source.filter(|_| has_md5(&current)) {
         let (md5, blake3) = hash(source).await?;

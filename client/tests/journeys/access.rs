@@ -92,7 +92,7 @@ async fn trash_empty_without_a_path_skips_buckets_of_other_owners() {
 }
 
 #[tokio::test]
-async fn old_supernodes_refuse_shared_access_before_anything_changes() {
+async fn refused_call_stops_apply_and_bucket_deletion_before_anything_changes() {
     let user = User::new().await;
     let file = user.write("i.yaml", b"users: [{name: me, quota: 5}]\ngroups: [{name: team}]\n");
     user.dbfs(&["upload", &file, "/me/"]).await.succeeds();
@@ -107,16 +107,4 @@ async fn audit_continues_after_an_empty_page_and_a_lost_answer() {
     user.fake.world.inject("read audit", Fault::LoseAnswer);
     let records = user.dbfs(&["audit", "--json"]).await.json_objects();
     assert_eq!(records.iter().map(|record| record["sequence"].clone()).collect::<Vec<_>>(), [1, 3]);
-}
-
-#[tokio::test]
-async fn older_supernodes_refuse_public_access_and_chosen_keys_and_still_list() {
-    let user = User::new().await;
-    user.fake.world.state().feature_level = 0;
-    let file = user.write("keys.yaml", b"keys: [{id: app, user: me, secret_env: SECRET}]");
-    for line in ["grant add /me --everyone --rights read", "key create --name app", &format!("apply -f {file}")] {
-        let failure = user.dbfs(&line.split(' ').collect::<Vec<_>>()).await.result.unwrap_err();
-        assert!(failure.code == "E_FEATURE_LEVEL" && failure.message.contains("level 16"), "{line}: {failure}");
-    }
-    assert_eq!(user.dbfs(&["list", "/"]).await.succeeds(), "me/\n");
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::Client;
 use client::download::{ByteRange, DownloadOptions, DownloadReport, MissingRange, Reader, Sink};
-use client::upload::{AppendOptions, DraftOptions, DraftOutcome, Source};
+use client::upload::{DraftOptions, DraftOutcome, Source};
 use common::error::Kind;
 use common::task;
 use common::units::{BLOCK_BYTES, ByteCount};
@@ -210,14 +210,4 @@ async fn draft_never_keeps_bytes_that_a_truncation_has_removed() {
     let draft = setup.client.open_draft(&path("/me/new"), DraftOptions::default()).await.unwrap();
     let outcome = draft.finish(8 * CHUNK as u64, &BTreeMap::new(), Some(&setup.reader().await)).await;
     assert_eq!(outcome.unwrap(), DraftOutcome::Need(vec![0, 6, 7]));
-}
-
-#[tokio::test]
-async fn append_at_older_supernodes_fails_without_a_change() {
-    let fake = Fake::start(1, 2).await;
-    fake.world.state().feature_level = 19;
-    let client = fake.client().await;
-    let error = client.append(Source::bytes("a"), &path("/me/log"), AppendOptions::default()).await.unwrap_err();
-    assert_eq!((error.source.code(), error.to_string().as_str()), ("E_FEATURE_LEVEL", "nothing was appended"));
-    assert!(fake.world.state().files.is_empty());
 }

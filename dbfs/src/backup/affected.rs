@@ -4,8 +4,6 @@ use cli::output::failure::Failure;
 use client::Client;
 use client::losses::{Reference, ReferenceKind, Selection};
 use common::human::count;
-use proto::backup::v1::ListAffectedRequest;
-use proto::error::ErrorCode;
 use serde::Serialize;
 
 #[derive(Default, Serialize)]
@@ -24,15 +22,6 @@ pub(super) struct Affected {
 impl Affected {
     /// Asks the clusters about the content of every name.
     pub(super) async fn find(client: &Client) -> Result<Self, Failure> {
-        let mut found = match Self::find_all(client).await {
-            Err(error) if error.error_code() == ErrorCode::FeatureLevel => Self::find_current(client).await?,
-            found => found?,
-        };
-        found.paths.sort();
-        Ok(found)
-    }
-
-    async fn find_all(client: &Client) -> Result<Self, client::Error> {
         let (mut found, mut listing, mut offline) = (Self::default(), client.references(Selection::UnreadableNow), 0);
         while let Some(page) = listing.next_page().await? {
             for reference in page {
@@ -43,23 +32,12 @@ impl Affected {
                 }
             }
         }
+        found.paths.sort();
         found.incomplete_because = listing.incomplete_because().to_vec();
         found
             .incomplete_because
             .extend((offline > 0).then(|| format!("{} only on offline disks", count(offline, "file"))));
         Ok(found)
-    }
-
-    /// For supernodes of earlier releases.
-    async fn find_current(client: &Client) -> Result<Self, client::Error> {
-        let (mut paths, mut next) = (Vec::new(), Some(ListAffectedRequest::default()));
-        while let Some(request) = next {
-            let page = client.list_affected(request).await?;
-            paths.extend(page.paths);
-            next = page.next;
-        }
-        let reason = "the supernodes are too old to check earlier versions and the trash";
-        Ok(Self { paths, others: Vec::new(), incomplete_because: vec![reason.to_owned()] })
     }
 
     pub(super) fn count(&self) -> String {

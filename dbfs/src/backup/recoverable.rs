@@ -49,7 +49,7 @@ pub(super) struct Tally {
     pub(super) deleted: Vec<File>,
     /// Describes the disks that have not reported their chunks.
     pub(super) absent: BTreeSet<String>,
-    pub(super) is_unexamined: bool,
+    is_unexamined: bool,
 }
 
 impl Tally {
@@ -78,8 +78,7 @@ impl Tally {
             return Some(Failure::of(ErrorCode::DiskAbsent, message).hint(hint));
         }
         if self.is_unexamined {
-            let message = "a cluster cannot examine all chunks that were written after the backup: it has too many of \
-                           them, or not all its nodes are upgraded";
+            let message = "a cluster has too many chunks that were written after the backup to examine them all";
             return Some(needs_salvage(ErrorCode::FeatureLevel, message));
         }
         let message = format!("the disks have only some of the chunks of {}", count(self.deleted_named, "file"));
@@ -99,7 +98,7 @@ impl Tally {
     }
 }
 
-pub(super) fn needs_salvage(code: ErrorCode, message: &str) -> Failure {
+fn needs_salvage(code: ErrorCode, message: &str) -> Failure {
     Failure::of(code, message).hint(format!("{SALVAGE}, then confirm with --force"))
 }
 

@@ -11,12 +11,11 @@ use client::backup::Divergence;
 use common::human::count;
 use common::units::ByteCount;
 use proto::backup::v1::{ConfirmRecoveryRequest, ListBackupsRequest, ReconcileRequest};
-use proto::error::ErrorCode;
 use serde::Serialize;
 use serde_json::json;
 
 use super::affected::Affected;
-use super::recoverable::{self, File, SALVAGE, Tally, needs_salvage, print_names};
+use super::recoverable::{self, File, SALVAGE, Tally, print_names};
 use super::timers::Timers;
 
 #[derive(Clone, Copy, Debug, clap::Args)]
@@ -188,22 +187,12 @@ async fn apply(console: &Console, client: &Client, args: ConfirmArgs) -> Result<
 async fn examine(context: &Context, client: &Client) -> Result<Findings, Failure> {
     let mut tally = Tally::default();
     reconcile(client, ReconcileRequest::default(), &mut tally).await?;
-    // Earlier releases ignore `strays`, and would count the unreferenced versions again.
-    let is_outdated = tally.is_unexamined;
-    if !is_outdated {
-        reconcile(client, ReconcileRequest { strays: true, ..Default::default() }, &mut tally).await?;
-    }
+    reconcile(client, ReconcileRequest { strays: true, ..Default::default() }, &mut tally).await?;
     let affected = Affected::find(client).await?;
-    let obstacle = if is_outdated {
-        let message = "the supernodes cannot recover files that were written after the backup until all are upgraded";
-        (tally.unreferenced_versions > 0 || !affected.paths.is_empty())
-            .then(|| needs_salvage(ErrorCode::FeatureLevel, message))
-    } else {
-        tally.obstacle()
-    };
+    let obstacle = tally.obstacle();
     let Tally { unreferenced_versions, unreferenced_bytes, deleted_versions: versions, deleted_bytes: bytes, .. } =
         tally;
-    let recoverable = if is_outdated { Vec::new() } else { tally.files() };
+    let recoverable = tally.files();
     let unrecoverable = (versions > 0).then_some(Unrecoverable { versions, bytes, files: tally.deleted });
     let stores = super::stores::examine(context, client).await?;
     Ok(Findings {

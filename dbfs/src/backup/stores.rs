@@ -5,7 +5,6 @@ use cli::output::failure::Failure;
 use client::Client;
 use client::kv::StoreState;
 use common::human::count;
-use proto::error::ErrorCode;
 use serde::Serialize;
 
 #[derive(Default, Serialize)]
@@ -18,11 +17,7 @@ pub(super) struct StoreFindings {
 /// Finds the stores that need an administrator, and prints the remedy for each.
 pub(super) async fn examine(context: &Context, client: &Client) -> Result<StoreFindings, Failure> {
     let (console, mut findings) = (&context.console, StoreFindings::default());
-    let stores = match client.stores().await {
-        Err(error) if error.error_code() == ErrorCode::FeatureLevel => return Ok(findings),
-        stores => stores?,
-    };
-    for store in stores {
+    for store in client.stores().await? {
         let (name, keys) = (&store.name, count(store.keys, "key"));
         let text = match store.state {
             StoreState::Lost => {

@@ -44,7 +44,7 @@ pub(super) async fn find_holder(context: &Context, authority: &Authority) -> Opt
         let stored = client.authority_certificates().await?;
         Ok::<_, Failure>(authority.trusts_signer_of(&stored).then_some(client))
     };
-    let has_no_copy = [ErrorCode::NoProfile, ErrorCode::NoHome, ErrorCode::NoCa, ErrorCode::FeatureLevel];
+    let has_no_copy = [ErrorCode::NoProfile, ErrorCode::NoHome, ErrorCode::NoCa];
     let reason = match context.seams.clock.timeout(ANSWER_TIMEOUT, Box::pin(ask)).await {
         Some(Ok(Some(client))) => return Some(client),
         Some(Ok(None)) => "they hold another CA".to_owned(),

@@ -16,7 +16,6 @@ use common::tls::{self, ALPN_CONTROL};
 use futures::future::join_all;
 use proto::server::v1::server_client::ServerClient;
 use proto::server::v1::{InspectReply, InspectRequest};
-use tonic::Code;
 
 use super::finding::Finding;
 
@@ -27,8 +26,7 @@ const FINISH_UPGRADE: &str = "upgrade the older servers one at a time";
 
 struct Answer<'a> {
     server: &'a str,
-    /// `None` if the server's version does not implement the `Inspect` RPC.
-    reply: Option<InspectReply>,
+    reply: InspectReply,
     /// The clock of this machine before the request and after the reply.
     sent_millis: u64,
     received_millis: u64,
@@ -46,11 +44,7 @@ pub(super) async fn compare(
         let channel = proto::control::connect(&context.seams.network, &member.control, &role, Arc::clone(config));
         let mut server = ServerClient::new(channel.ok()?);
         let sent_millis = clock.wall().as_millis();
-        let reply = match clock.timeout(ANSWER_MAX, server.inspect(InspectRequest {})).await? {
-            Ok(reply) => Some(reply.into_inner()),
-            Err(status) if status.code() == Code::Unimplemented => None,
-            Err(_) => return None,
-        };
+        let reply = clock.timeout(ANSWER_MAX, server.inspect(InspectRequest {})).await?.ok()?.into_inner();
         Some(Answer { server: &member.name, reply, sent_millis, received_millis: clock.wall().as_millis() })
     });
     let answers: Vec<Answer<'_>> = join_all(asked).await.into_iter().flatten().collect();
@@ -58,10 +52,7 @@ pub(super) async fn compare(
 }
 
 fn check_versions(answers: &[Answer<'_>]) -> Option<Finding> {
-    let version = |answer: &Answer<'_>| match &answer.reply {
-        Some(reply) => format!("version {}", human::plain(&reply.version)),
-        None => "an older build that does not report its version".to_owned(),
-    };
+    let version = |answer: &Answer<'_>| format!("version {}", human::plain(&answer.reply.version));
     let first = version(answers.first()?);
     if answers.iter().any(|answer| version(answer) != first) {
         let all = list(answers.iter().map(|answer| (version(answer), answer.server)));
@@ -75,7 +66,7 @@ fn check_versions(answers: &[Answer<'_>]) -> Option<Finding> {
 }
 
 fn check_levels(answers: &[Answer<'_>]) -> Option<Finding> {
-    let replies = || answers.iter().filter_map(|answer| Some((answer.reply.as_ref()?, answer.server)));
+    let replies = || answers.iter().map(|answer| (&answer.reply, answer.server));
     replies().next()?;
     let waiting = replies().filter(|(reply, _)| reply.feature_level < reply.feature_level_known);
     let waiting = list(
@@ -104,7 +95,7 @@ fn list<'a>(values: impl Iterator<Item = (String, &'a str)>) -> String {
 fn check_clocks(answers: &[Answer<'_>]) -> Vec<Finding> {
     let (mut found, mut bound_millis) = (Vec::new(), None);
     for Answer { server, reply, sent_millis, received_millis } in answers {
-        let Some(read) = reply.as_ref().map(|reply| reply.wall_time_millis) else { continue };
+        let read = reply.wall_time_millis;
         let (ahead, behind) = (read.saturating_sub(*received_millis), sent_millis.saturating_sub(read));
         let skew = Duration::from_millis(ahead.max(behind));
         if skew > SKEW_MAX {
@@ -136,7 +127,7 @@ mod tests {
             ..InspectReply::default()
         };
         change(&mut reply);
-        Answer { server: "a1", reply: Some(reply), sent_millis: 100_000, received_millis: 120_000 }
+        Answer { server: "a1", reply, sent_millis: 100_000, received_millis: 120_000 }
     }
 
     #[test]
@@ -153,7 +144,6 @@ mod tests {
         assert_eq!(check_versions(&[same(), same()]).unwrap().state, State::Ok);
         assert!(check_versions(&[same(), newer()]).unwrap().text.contains("version 99.0.0 (a1)"));
         assert!(check_versions(&[newer()]).unwrap().text.contains("this command is"));
-        assert_eq!(check_versions(&[same(), Answer { reply: None, ..same() }]).unwrap().state, State::Hint);
         assert_eq!(check_levels(&[same()]).unwrap().state, State::Ok);
         let waiting = check_levels(&[same(), answer(|reply| reply.feature_level_known = 3)]).unwrap();
         assert!(waiting.state == State::Hint && waiting.text.ends_with("2 of 3 (a1)"), "{waiting:?}");

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use cli::output::human;
 use client::Client;
 use client::names::SsoIdentities;
-use proto::error::ErrorCode;
 use supernode::config::{Sso, issuers};
 
 use super::finding::Finding;
@@ -18,7 +17,6 @@ pub(super) async fn check_installation(client: &Client) -> Vec<Finding> {
         Ok(known) => {
             check_restriction(&known.issuer, known.restricted).into_iter().chain(check_users(&known)).collect()
         }
-        Err(error) if error.error_code() == ErrorCode::FeatureLevel => Vec::new(),
         Err(error) => {
             let text = format!("single sign-on was not checked: {}", common::error::chain(&error));
             vec![Finding::hint(text, "run `dbfs doctor` again, as an administrator")]

@@ -20,7 +20,7 @@ pub(super) async fn require_administrator(connection: &Connection) -> Result<(),
         let hint = "log in as an administrator with `dbfs login`; an access key is not sufficient";
         return Err(Failure::new(Exit::Denied, ErrorCode::Denied, message).hint(hint));
     }
-    Ok(connection.client.objects().require_imports().await?)
+    Ok(())
 }
 
 /// The attributes that the source has and shows. S3 omits the others without an error, which must not be taken for

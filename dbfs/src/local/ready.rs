@@ -19,9 +19,6 @@ use super::start_status::{Row, StartStatus};
 const READY_TIMEOUT: Duration = Duration::from_secs(90);
 /// If a process is missing, stop waiting once the status of the others has been stable for this long.
 const UNCHANGED_AFTER: Duration = Duration::from_secs(8);
-/// How long to wait for the supernodes to raise their feature level once everything else is ready. The wait is limited
-/// because the level cannot rise as long as a supernode of an older build runs.
-const LEVEL_WAIT_MAX: Duration = Duration::from_secs(15);
 /// How long to wait if a wrong password prevents reading the status. The wait only detects processes that exit early.
 const LOCKED_OUT_AFTER: Duration = Duration::from_secs(3);
 /// A process that fails at start-up exits within this time.
@@ -110,8 +107,6 @@ pub(crate) async fn wait(
         let is_whole = waiting.is_empty()
             && missing.is_empty()
             && now.since(began) > EARLY_EXIT_WINDOW
-            && (now.since(changed) > LEVEL_WAIT_MAX
-                || supports_share_links(context, known.as_ref().map(|known| &known.0)).await)
             && all_accept_connections(context, plan).await;
         let is_locked_out = matches!(known, Some((_, None)));
         let is_over = is_whole
@@ -135,12 +130,6 @@ pub(crate) async fn wait(
             () = context.shutdown.triggered() => {}
         }
     }
-}
-
-/// Whether the supernodes have reached the feature level that added share links.
-async fn supports_share_links(context: &Context, client: Option<&Client>) -> bool {
-    let Some(client) = client else { return false };
-    matches!(context.seams.clock.timeout(REQUEST_TIMEOUT, client.list_shares(None)).await, Some(Ok(_)))
 }
 
 fn gateway_rows(plan: &Plan, report: Option<&Report>) -> Vec<Row> {

@@ -65,7 +65,7 @@ impl LocalMachine {
         let addresses = Vec::from_iter(groups.into_iter().filter_map(|group| group.targets.into_iter().next()));
         if addresses.is_empty() {
             return Err(Failure::of(ErrorCode::NotRunning, "the server has not received the list of machines yet")
-                .hint("start it, and upgrade every machine that has release 0.3.0"));
+                .hint("start it, and try again"));
         }
         Ok(addresses)
     }

@@ -16,7 +16,7 @@ use serde_json::json;
 use super::new_server::{KeyArgs, NewNode, address, check_absent, issue_identity};
 use crate::config::Config;
 use crate::local::encrypt::configured_source;
-use crate::local::layout::{absolute, connected_installation, voters_setting};
+use crate::local::layout::{absolute, connected_installation};
 use crate::local::provision::{create_for_server, write_config};
 
 const SUPERNODE_PORT: u16 = 7001;
@@ -133,8 +133,7 @@ fn configure_node(args: &Args, directory: &Path, report: &Report) -> Result<Conf
         let message = format!("cluster {} has not reported its number of voters", cluster.name);
         return Err(Failure::of(ErrorCode::Config, message).hint("start a majority of its voters, and try again"));
     }
-    // Older builds do not report their setting, and have three voters by default.
-    own.voters = report.safety_of(&cluster.name).voters_configured.unwrap_or(voters_setting(cluster.voters_wanted));
+    own.voters = report.safety_of(&cluster.name).voters_configured.unwrap_or_default();
     if report.safety_of(&cluster.name).automatic_durability {
         own.durability = Durability::Automatic;
     } else if cluster.durability.reduced {

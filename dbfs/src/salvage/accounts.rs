@@ -160,10 +160,6 @@ impl<'a> Accounts<'a> {
         change.public = settings.public_access_block.filter(|block| *block != Default::default()).map(|_| false);
         let limit = settings.link_millis_max.map(Duration::from_millis);
         change.link_max_age = limit.filter(|limit| link_max_age.is_none_or(|own| *limit < own)).map(Some);
-        // In a target from before these settings, every trash is strict.
-        if self.buckets.iter().any(|found| found.trash_strict.is_none()) {
-            change.trash_strict = None;
-        }
         if change.is_empty() { Ok(()) } else { self.update_bucket(name, |empty| *empty = change) }
     }
 

@@ -79,8 +79,6 @@ pub(super) struct Installation {
     pub(super) client: Client,
     /// The administrator who runs the salvage.
     pub(super) user: String,
-    /// Whether new entries take their owner and their ACL from their directory.
-    passes_access_on: bool,
     runtime: Handle,
     streams: Semaphore,
     shutdown: Shutdown,
@@ -95,8 +93,7 @@ impl Installation {
                 .hint("log in as an administrator, or salvage to a local directory"));
         }
         let (streams, shutdown) = (Semaphore::new(STREAMS_MAX), context.shutdown.clone());
-        let passes_access_on = client.mounts().keeps_acls().await?;
-        Ok(Self { client, user: user.name, passes_access_on, runtime: Handle::current(), streams, shutdown })
+        Ok(Self { client, user: user.name, runtime: Handle::current(), streams, shutdown })
     }
 
     /// Blocks until a request of [`Installation::client`] completes.
@@ -195,7 +192,7 @@ impl Installation {
     }
 
     pub(super) fn make_directory(&self, path: &RemotePath, entry: &Entry) -> Result<(), Failure> {
-        let metadata = self.decline_inheritance(entry.metadata.clone());
+        let metadata = Self::decline_inheritance(entry.metadata.clone());
         // The salvage has created the bucket without the attributes of its directory.
         if path.components().count() == 1
             && self.stat(path)?.is_some_and(|bucket| bucket.metadata.keys().all(|key| key == MODIFIED_NANOS))
@@ -247,9 +244,8 @@ impl Installation {
     }
 
     /// Keeps an entry that had no owner or mode from taking those of its directory.
-    fn decline_inheritance(&self, metadata: BTreeMap<String, String>) -> BTreeMap<String, String> {
-        let keys = proto::metadata::OF_ACCESS.into_iter().filter(|_| self.passes_access_on);
-        keys.map(|key| (key.to_owned(), String::new())).chain(metadata).collect()
+    fn decline_inheritance(metadata: BTreeMap<String, String>) -> BTreeMap<String, String> {
+        proto::metadata::OF_ACCESS.into_iter().map(|key| (key.to_owned(), String::new())).chain(metadata).collect()
     }
 
     /// Writes a file with its S3 key, headers, tags and ETag (P13). An imported file also keeps its id and time.
@@ -302,7 +298,7 @@ impl Installation {
             let prefix = if proto::metadata::is_allowed(key, value) { "" } else { "salvaged." };
             (format!("{prefix}{key}"), value.clone())
         };
-        let mut metadata = self.decline_inheritance(entry.metadata.iter().map(rename).collect());
+        let mut metadata = Self::decline_inheritance(entry.metadata.iter().map(rename).collect());
         let Attributes { digests, headers, tags, parts, .. } = entry.attributes.clone();
         let mut attributes = Attributes { headers, tags, ..attributes };
         if parts > 0 && !content.has_patches() && key.name.len() <= KEY_BYTES_MAX {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use cli::output::failure::Failure;
 use client::access::{Grantee, Rights};
 use client::buckets::BucketDetails;
-use client::names::{ListOptions, SsoIdentities};
+use client::names::ListOptions;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
 
@@ -30,10 +30,7 @@ service::row! {
 /// stands for an administrator of that name, because both can read everything.
 pub(super) fn of_users(users: &[UserRow], target: &Installation) -> Result<Vec<String>, Failure> {
     let taken = BTreeSet::from_iter(target.wait(target.client.list_users())?.into_iter().map(|user| user.name));
-    let known = match target.wait(target.client.sso_identities()) {
-        Err(failure) if failure.code == ErrorCode::FeatureLevel => SsoIdentities::default(),
-        known => known?,
-    };
+    let known = target.wait(target.client.sso_identities())?;
     let is_same = |user: &UserRow| {
         known.has_credential(&user.name, &user.password_hash) || (user.admin && user.name == target.user)
     };

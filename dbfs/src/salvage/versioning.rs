@@ -72,10 +72,7 @@ impl Versioning {
                 source.set_versioning(VersioningState::Enabled);
             }
             let request = GetBucketSettingsRequest { bucket: name.clone(), with_rules: true, ..Default::default() };
-            let target = match target.find(target.client.objects().bucket_settings(request)) {
-                Err(failure) if failure.code == ErrorCode::FeatureLevel => None,
-                found => found?,
-            };
+            let target = target.find(target.client.objects().bucket_settings(request))?;
             buckets.insert(name, Bucket { source, source_rules: rules.lifecycle, target: target.unwrap_or_default() });
         }
         Ok(Self(buckets))

@@ -38,7 +38,7 @@ scenario(
     assert.equal(await page.locator("[aria-sort=ascending]").textContent(), "Size");
 
     const json = { code: "E_FEATURE_LEVEL", detail: "the supernodes are too old" };
-    await page.route(/details=true/, (route) => route.fulfill({ status: 503, json }));
+    await page.route(/[?&]sort=/, (route) => route.fulfill({ status: 503, json }));
     await page.reload();
     await seeOrder(page, "zoo", "IMG_100", "IMG_30", "img_2");
     await button(page, "Upload").waitFor();

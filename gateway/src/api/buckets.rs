@@ -57,14 +57,13 @@ pub(super) struct Bucket {
     /// The S3 tier in use.
     #[schema(value_type = Option<BucketTier>, required)]
     tier: Option<TierPolicy>,
-    /// The erasure code, such as `4+2`, or `off`. Null until all supernodes support it.
+    /// The erasure code, such as `4+2`, or `off`. Null for a code that the gateway does not know.
     #[schema(required)]
     erasure: Option<String>,
     /// The age of a file at which it is coded. Null without a code.
     #[schema(required)]
     erasure_after_millis: Option<u64>,
-    /// Whether files are converted even if fewer nodes, hosts or zones may then fail. Null until all supernodes
-    /// support it.
+    /// Whether files are converted even if fewer nodes, hosts or zones may then fail.
     #[schema(required)]
     accept_lower_tolerance: Option<bool>,
     versioning: Versioning,
@@ -79,8 +78,7 @@ pub(super) struct Bucket {
     /// How long deleted and replaced files stay in the trash. 0: the trash is off. Null: the supernodes' default.
     #[schema(required)]
     trash_millis: Option<u64>,
-    /// Whether a write that would exceed a quota is refused, instead of purging the oldest trash. This field, `links`
-    /// and `public` are null until all supernodes support them.
+    /// Whether a write that would exceed a quota is refused, instead of purging the oldest trash.
     #[schema(required)]
     trash_strict: Option<bool>,
     /// Whether share links can be created and used.
@@ -91,12 +89,12 @@ pub(super) struct Bucket {
     /// Whether grants to everyone are allowed. Only such a grant makes files public.
     #[schema(required)]
     public: Option<bool>,
-    /// The schedule of snapshots, or `off`. Null until all supernodes support it.
+    /// The schedule of snapshots, or `off`.
     #[schema(required)]
     snapshots: Option<String>,
     /// 0 unless the caller may list the whole bucket.
     snapshot_count: u32,
-    /// Whether the bucket records a change feed. Null until all supernodes support it.
+    /// Whether the bucket records a change feed.
     #[schema(required)]
     changes: Option<bool>,
 }

@@ -55,7 +55,7 @@ pub(super) async fn put(target: &Target, mut body: RequestBody) -> Result<Respon
         // The request may replace the content type. The file keeps all other entries.
         let mut seen = kept.clone();
         seen.extend(entry.metadata.get(CONTENT_TYPE).map(|value| (CONTENT_TYPE.to_owned(), value.clone())));
-        caller.base_metadata_on(&mut kept, seen).await?;
+        client::upload::base_metadata_on(&mut kept, seen);
     }
     kept.extend(time.into_iter().flat_map(metadata::time_entries));
     let storing = upload::put_with_metadata(caller, path, target.condition().await?, &request.headers, kept, body);

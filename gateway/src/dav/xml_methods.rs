@@ -69,7 +69,7 @@ pub(super) async fn find_properties(target: Target, body: RequestBody) -> Result
         known.locks = locks::find(&target.caller, &target.path, depth == "1").await?;
     }
     if names("quota-") && !is_file {
-        known.space = space(&target).await?;
+        known.space = Some(space(&target).await?);
     }
     let (exchange, backend) = (target.caller.exchange.clone(), Backend::new(target, known));
     let (parts, listing) = backend.run(&[("depth", depth)], bytes).await?.into_parts();
@@ -77,16 +77,10 @@ pub(super) async fn find_properties(target: Target, body: RequestBody) -> Result
     Ok(Response::from_parts(parts, body))
 }
 
-/// The space in the target's bucket; `None` if the supernodes are too old to report it.
-async fn space(Target { caller, path, .. }: &Target) -> Result<Option<Space>, Problem> {
-    let asking = async {
-        let bucket: RemotePath = format!("/{}", path.bucket().unwrap_or_default()).parse()?;
-        Ok::<_, Problem>(caller.mounts().space(dead_properties::locate(caller, &bucket).await?.1).await?)
-    };
-    match asking.await {
-        Err(problem) if problem.code == ErrorCode::FeatureLevel => Ok(None),
-        outcome => outcome.map(Some),
-    }
+/// The space in the target's bucket.
+async fn space(Target { caller, path, .. }: &Target) -> Result<Space, Problem> {
+    let bucket: RemotePath = format!("/{}", path.bucket().unwrap_or_default()).parse()?;
+    Ok(caller.mounts().space(dead_properties::locate(caller, &bucket).await?.1).await?)
 }
 
 /// Collects the library's output, which has one piece per entry, into larger pieces.

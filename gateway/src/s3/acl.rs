@@ -209,7 +209,6 @@ pub(super) async fn put_for_bucket(call: &Call, body: &[u8]) -> Result<Response>
         Some(Acl::Private) if settings.public_acl => {
             call.apply_and_respond(Action::SetPublicAcl(false), StatusCode::OK).await
         }
-        // No change is sent, so this also works with supernodes that do not know public ACLs.
         Some(Acl::Private) | None => Ok(StatusCode::OK.into_response()),
     }
 }

@@ -267,9 +267,9 @@ impl Link {
         (sorted.order, sorted.details) = (Some(ListOrder::Name), true);
         match fetch(sorted).await {
             // A sorted listing also refuses the page token of an unsorted one.
-            Err(Problem {
-                code: ErrorCode::FeatureLevel | ErrorCode::TooManyEntries | ErrorCode::PageToken, ..
-            }) => fetch(BrowseOptions::default()).await,
+            Err(Problem { code: ErrorCode::TooManyEntries | ErrorCode::PageToken, .. }) => {
+                fetch(BrowseOptions::default()).await
+            }
             outcome => outcome,
         }
     }

@@ -47,7 +47,7 @@ impl StatefulSet {
                 "spec": { "replicas": 3 },
                 "status": { "updateRevision": "new", "availableReplicas": 3 },
             })],
-            ("GET", ["deployments"]) => Vec::new(),
+            ("GET", ["deployments" | "daemonsets"]) => Vec::new(),
             ("GET", ["controllerrevisions"]) => vec![pod("revision", NEW)],
             ("GET", ["pods"]) if request.query.contains("csi-mounter") => vec![pod("m-a", OLD), pod("m-b", NEW)],
             ("GET", ["pods"]) => self.read_pods(),

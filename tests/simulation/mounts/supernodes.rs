@@ -114,7 +114,7 @@ impl Site {
 
     /// Waits until the supernodes store files, and returns the token of a login.
     pub async fn log_in(self, host: HostId) -> String {
-        let is_ready = |client: &Client| client.mounts().merges_metadata() && client.mounts().inline_bytes_max() > 0;
+        let is_ready = |client: &Client| client.mounts().continues_versions() && client.mounts().inline_bytes_max() > 0;
         let client = retry(async || Some(self.connect(host).await).filter(is_ready)).await;
         let login = retry(async || Box::pin(client.login(USER, PASSWORD)).await.ok()).await;
         // Without a quota, the free space would be that of the clusters.

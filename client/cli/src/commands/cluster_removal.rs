@@ -98,8 +98,6 @@ struct Loss {
     /// The number of files whose bucket has a tier, by tier.
     tiered: BTreeMap<String, u64>,
     stores: Vec<String>,
-    /// Whether the supernodes are too old to list the files.
-    is_unknown: bool,
 }
 
 pub(super) async fn retire(context: &Context, args: RetireArgs) -> Result<(), Failure> {
@@ -126,7 +124,7 @@ pub(super) async fn retire(context: &Context, args: RetireArgs) -> Result<(), Fa
     let effect = describe_loss(&loss, &report);
     if dry_run {
         let planned = json!({
-            "path": name, "dry_run": true, "lost_files": (!loss.is_unknown).then_some(loss.preview.files),
+            "path": name, "dry_run": true, "lost_files": loss.preview.files,
             "lost_bytes": loss.preview.bytes, "tiered_files": loss.tiered.values().sum::<u64>(), "files": loss.files,
             "stores": loss.stores,
         });
@@ -152,14 +150,7 @@ fn is_running(cluster: &ClusterState) -> bool {
 /// Counts and names the files that only the cluster `name` stores. A dry run prints all of them.
 async fn find_loss(console: &Console, client: &Client, name: &str, dry_run: bool) -> Result<Loss, Failure> {
     let (mut loss, mut listing) = (Loss::default(), client.references(Selection::OnlyIn(name.to_owned())));
-    loop {
-        let page = match listing.next_page().await {
-            Err(error) if error.error_code() == ErrorCode::FeatureLevel => {
-                return Ok(Loss { is_unknown: true, ..loss });
-            }
-            page => page?,
-        };
-        let Some(page) = page else { break };
+    while let Some(page) = listing.next_page().await? {
         for reference in page {
             loss.preview.add(console, &reference, dry_run);
             if let Some(tier) = &reference.tier {
@@ -179,12 +170,11 @@ async fn find_loss(console: &Console, client: &Client, name: &str, dry_run: bool
 /// Whether a tier may hold chunks of the files. A tier that is being removed has no buckets, but may have chunks.
 fn may_be_tiered(loss: &Loss, report: &Report) -> bool {
     let is_recalling = loss.preview.files > 0 && report.tiers.iter().any(|tier| tier.removing);
-    !loss.tiered.is_empty() || is_recalling || (loss.is_unknown && !report.tiers.is_empty())
+    !loss.tiered.is_empty() || is_recalling
 }
 
 fn describe_loss(loss: &Loss, report: &Report) -> String {
     let mut sentences = vec![match loss.preview.files {
-        _ if loss.is_unknown => "Files that only this cluster stores will be lost.".to_owned(),
         0 => "No file is affected.".to_owned(),
         _ => format!("{} will be lost, because no other cluster has a copy.", loss.preview.summary()),
     }];
@@ -197,7 +187,7 @@ fn describe_loss(loss: &Loss, report: &Report) -> String {
     if loss.tiered.is_empty() && may_be_tiered(loss, report) {
         sentences.push("A tier may still hold some of the files.".to_owned());
     }
-    if loss.preview.files > 0 || loss.is_unknown {
+    if loss.preview.files > 0 {
         let latest = report.backup.as_ref().and_then(|backup| backup.age_millis).map_or_else(
             || "no backup is recorded".to_owned(),
             |age| format!("the latest is {} old", human::span(Duration::from_secs(age / 1000))),

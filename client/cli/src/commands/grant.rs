@@ -159,17 +159,8 @@ pub(crate) fn check_path(path: &RemotePath) -> Result<(), String> {
 }
 
 /// Whether a grant at `path`, which is `file` or lies below it, is a grant on that file. Everyone cannot get one.
-pub(crate) async fn is_file_grant(
-    client: &Client,
-    file: &RemotePath,
-    path: &RemotePath,
-    grantee: &Grantee,
-) -> Result<bool, Failure> {
-    if file != path || *grantee == Grantee::Everyone {
-        return Ok(false);
-    }
-    client.require_file_sharing().await?;
-    Ok(true)
+pub(crate) fn is_file_grant(file: &RemotePath, path: &RemotePath, grantee: &Grantee) -> bool {
+    file == path && *grantee != Grantee::Everyone
 }
 
 /// Refuses rights that `grantee` can never have.
@@ -192,7 +183,7 @@ async fn add(
     if rights::fetch(client, path).await?.is_some_and(rights::allow_stat) {
         let nearest = destination::find_nearest(client, path).await?;
         if let Some(file) = nearest.as_ref().filter(|entry| entry.is_file())
-            && !is_file_grant(client, &file.path, path, &grantee).await?
+            && !is_file_grant(&file.path, path, &grantee)
         {
             let message = format!("{} is a file, but this grant needs a bucket or a directory", file.path);
             return Err(Failure::of(ErrorCode::Path, message).hint("share the directory that contains the file"));
@@ -298,9 +289,6 @@ async fn check_change(client: &Client, path: &RemotePath, args: &GrantArgs) -> R
     }
     if let Some(user) = &args.user {
         client.explain_rights(path, Some(user)).await?;
-    }
-    if args.everyone {
-        client.require_public_read().await?;
     }
     if let Some(group) = &args.group
         && client.whoami().await?.role == Role::Admin

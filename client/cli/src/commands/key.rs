@@ -199,9 +199,6 @@ pub(crate) fn check_chosen(name: &str, id: Option<&str>, secret: Option<&str>) -
 
 /// The checks of a dry run.
 async fn check_new(client: &Client, new: &NewKey) -> Result<(), Failure> {
-    if !new.name.is_empty() || new.credentials.is_some() {
-        client.require_public_read().await?;
-    }
     let keys = client.list_keys(new.user.as_deref()).await?;
     let chosen = new.credentials.as_ref().map(KeyCredentials::id);
     check_chosen(&new.name, chosen, new.credentials.as_ref().map(KeyCredentials::secret))

@@ -60,7 +60,7 @@ impl PublicPaths {
                 let active = grants.into_iter().filter(|grant| !grant.suspended);
                 self.grants = active.map(|grant| (format!("{}/", grant.path), grant.rights)).collect();
             }
-            // Older servers have no public paths.
+            // The command reports a refused path itself.
             Some(Ok(Err(error))) if !error.kind().is_passing() => {}
             _ => context.console.warn("public paths are not marked, because the supernodes did not report them"),
         }

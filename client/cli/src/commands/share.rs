@@ -128,7 +128,6 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     };
     let mut purpose = format!("{} {}", if new.upload { "uploads to" } else { "downloads of" }, new.path);
     if args.password || args.password_stdin {
-        client.require_file_sharing().await?;
         let password = secret::new_password(context, "the link", args.password_stdin).await?;
         proto::account::check_password(&password).map_err(|reason| Failure::of(ErrorCode::Password, reason))?;
         new.set_password(password);

@@ -8,7 +8,6 @@ use client::Client;
 use client::access::Rights;
 use client::names::{Entry, EntryDetails};
 use common::path::RemotePath;
-use proto::error::ErrorCode;
 
 use crate::output::console::Console;
 use crate::output::failure::Failure;
@@ -92,7 +91,7 @@ async fn print<I: Iterator<Item = Result<Departure, Failure>>>(
         }
     }
     let Some(ancestor) = ancestor else { return Ok(()) };
-    // Servers that do not report rights have neither links nor grants.
+    // The change itself reports a refused path.
     let Some(own) = rights::fetch(client, &ancestor).await? else { return Ok(()) };
     let mut is_complete = true;
     let has_hidden = |details: EntryDetails| details.hidden_links || details.hidden_grants;
@@ -179,6 +178,6 @@ fn warn_about_grants(console: &Console, verb: Verb, path: &RemotePath, grants: &
 
 /// Returns no items if the listing has failed, because a missing warning must not prevent the change.
 fn items_of<T>(listed: Result<Vec<T>, client::Error>, is_complete: &mut bool) -> Vec<T> {
-    *is_complete &= !listed.as_ref().is_err_and(|error| error.error_code() != ErrorCode::FeatureLevel);
+    *is_complete &= listed.is_ok();
     listed.unwrap_or_default()
 }

@@ -102,7 +102,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
 }
 
-/// `None` without a leader, and with servers of an earlier release, which know no mounts.
+/// `None` without a leader, or without an answer in time.
 async fn list_mounts(context: &Context, client: &Client, installation: &Installation) -> Option<Vec<lease::Row>> {
     installation.names.leader.as_ref()?;
     let rows = context.seams.clock.timeout(MOUNTS_WAIT, lease::fetch(client)).await?.ok()?;

@@ -75,7 +75,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         // A sync may trust the stored time.
         change_time::stat_and_settle(&context.seams.clock, &args.source).await;
     }
-    connection.client.base_metadata_on(&mut metadata, current.metadata).await?;
+    client::upload::base_metadata_on(&mut metadata, current.metadata);
     let job = Job { name: args.source.display().to_string(), size, work: () };
     let send = |(), progress: Progress| {
         let source = if is_stdin { stdin.source() } else { Source::file(&args.source) };

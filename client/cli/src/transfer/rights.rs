@@ -9,7 +9,7 @@ use common::path::RemotePath;
 
 use crate::output::failure::Failure;
 
-/// The caller's rights at `path`; `None` if the servers do not report them, for example because they are too old.
+/// The caller's rights at `path`; `None` if the servers refuse to report them.
 pub(crate) async fn fetch(client: &Client, path: &RemotePath) -> Result<Option<Rights>, Failure> {
     match client.explain_rights(path, None).await {
         Ok(explanation) => Ok(Some(explanation.rights)),

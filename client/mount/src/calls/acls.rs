@@ -28,10 +28,6 @@ impl Filesystem {
             let errno = if error == acl::Error::TooLong { Errno::NOSPC } else { Errno::INVAL };
             Error::formatted(errno, error.to_string())
         })?;
-        let is_stored = acl.as_ref().is_some_and(|acl| acl.is_extended() || kind == AclKind::Default);
-        if is_stored && !self.servers.call(|| self.servers.client.mounts().keeps_acls()).await? {
-            return Err(Error::new(Errno::OPNOTSUPP, "ACLs need feature level 21 of the supernodes"));
-        }
         let before = self.attributes(id).await?;
         let drops_set_gid = acl.is_some() && before.mode & SET_GID != 0 && !is_in_group(before.owner.gid);
         self.edit(id, |state, _| {

@@ -17,8 +17,7 @@ impl Locks {
     /// The delegation of the file, if the lock of another client would recall it.
     pub(super) fn keeping_delegation(&self, tree: &mut Tree, id: NodeId) -> Option<DelegationId> {
         let policy = tree.policy(id);
-        let is_recalled_by_locks = policy.queues_changes()
-            || (policy.defers_creation() && self.servers.client.mounts().locks_recall_creation());
+        let is_recalled_by_locks = policy.queues_changes() || policy.defers_creation();
         let is_linked = tree.node(id).is_ok_and(|node| node.link == Link::Linked);
         tree.delegation_of(id).filter(|_| is_recalled_by_locks && is_linked)
     }

@@ -237,12 +237,11 @@ impl Uploader {
     }
 
     fn first_conditions(&self, job: &Job) -> Conditions {
-        let mounts = self.servers.client.mounts();
-        let inline_bytes_max = mounts.inline_bytes_max();
+        let inline_bytes_max = self.servers.client.mounts().inline_bytes_max();
         Conditions {
             takes_zeros: true,
             takes_data: inline_bytes_max > 0,
-            takes_blobs: inline_bytes_max > 0 && job.is_shared() && mounts.appends_blobs(),
+            takes_blobs: inline_bytes_max > 0 && job.is_shared(),
             is_contended: job.content.base.is_contended,
             inline_bytes_max,
             avoids_uploads: false,

@@ -27,7 +27,7 @@ use super::report::{AppendError, Appended};
 use crate::busy_backoff::BusyBackoff;
 use crate::error::Error;
 use crate::progress::Progress;
-use crate::routing::{Router, levels};
+use crate::routing::Router;
 use crate::upload::{self, Condition, SendScope, Source, UploadOptions, change_files, new_key};
 
 /// Without blobs, a batch of up to this size is a series of patches.
@@ -139,7 +139,7 @@ impl<'a> Appender<'a> {
             self.look_up().await?;
         }
         let head = rest.head(APPEND_BYTES_MAX as u64, buffers).await?;
-        let takes_blobs = self.router.feature_level() >= levels::APPENDED_BLOBS && !self.avoids_blobs;
+        let takes_blobs = !self.avoids_blobs;
         let is_large = head.length() < rest.length();
         let Some(file) = self.file.clone() else {
             // Only one client creates the file, and the others would have sent their bytes in vain.

@@ -12,7 +12,7 @@ use proto::mounts::v1::{Growth, Inode, LookupReply, LookupRequest, Place, SeenMe
 use crate::download::Reader;
 use crate::error::Error;
 use crate::model::{Entry, check_writable};
-use crate::routing::{Router, levels};
+use crate::routing::Router;
 use crate::upload::look_up_node;
 
 /// A regular file. Writes name it by its inode number, so they follow it through renames.
@@ -26,7 +26,6 @@ pub(super) struct Destination {
 impl Destination {
     pub(super) async fn find(router: &Router, path: &RemotePath) -> Result<Option<Self>, Error> {
         check_writable(path)?;
-        router.require_level(levels::SAFEGUARDS, "appends").await?;
         let request = LookupRequest { path: path.to_string(), in_place: true, ..LookupRequest::default() };
         match look_up_node(router, request).await {
             Err(error) if error.kind() == Kind::NotFound => Ok(None),

@@ -19,7 +19,7 @@ const AUDIT_RECORDS: u64 = 3;
 
 pub(crate) struct Access(pub(crate) Arc<World>);
 
-/// Implements the service. The calls passed to the macro behave as on a supernode that does not support sharing.
+/// Implements the service. The calls passed to the macro are refused.
 macro_rules! service {
     ($($call:ident($request:ident) -> $reply:ty;)*) => {
         #[tonic::async_trait]

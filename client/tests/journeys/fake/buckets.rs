@@ -41,15 +41,15 @@ impl wire::buckets_server::Buckets for Buckets {
     }
 
     async fn list_snapshots(&self, _: Request<wire::ListSnapshotsRequest>) -> Answer<wire::ListSnapshotsReply> {
-        Err(Status::unimplemented("as at an older supernode"))
+        Err(Status::unimplemented(""))
     }
 
     async fn change_snapshot(&self, _: Request<wire::ChangeSnapshotRequest>) -> Answer<wire::ChangeSnapshotReply> {
-        Err(Status::unimplemented("as at an older supernode"))
+        Err(Status::unimplemented(""))
     }
 
     async fn diff_snapshots(&self, _: Request<wire::DiffSnapshotsRequest>) -> Answer<wire::DiffSnapshotsReply> {
-        Err(Status::unimplemented("as at an older supernode"))
+        Err(Status::unimplemented(""))
     }
 
     async fn configure_bucket(

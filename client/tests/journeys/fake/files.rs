@@ -232,15 +232,15 @@ fn manifest(world: &World, state: &mut State, asked: &GetManifestRequest) -> Res
 #[tonic::async_trait]
 impl Files for Member {
     async fn batch_plan_chunks(&self, _: Request<BatchPlanChunksRequest>) -> Answer<BatchPlanChunksReply> {
-        Err(Status::unimplemented("as at an older node"))
+        Err(Status::unimplemented(""))
     }
 
     async fn batch_seal(&self, _: Request<BatchSealRequest>) -> Answer<BatchSealReply> {
-        Err(Status::unimplemented("as at an older node"))
+        Err(Status::unimplemented(""))
     }
 
     async fn batch_get_manifest(&self, _: Request<BatchGetManifestRequest>) -> Answer<BatchGetManifestReply> {
-        Err(Status::unimplemented("as at an older node"))
+        Err(Status::unimplemented(""))
     }
 
     async fn plan_chunks(&self, request: Request<PlanChunksRequest>) -> Answer<PlanChunksReply> {

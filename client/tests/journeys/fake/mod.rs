@@ -9,6 +9,7 @@ mod buckets;
 pub(crate) mod data;
 mod files;
 mod names;
+mod objects;
 pub(crate) mod patches;
 mod trash;
 pub(crate) mod world;
@@ -27,6 +28,7 @@ use proto::access::v1::access_server::AccessServer;
 use proto::buckets::v1::buckets_server::BucketsServer;
 use proto::files::v1::files_server::FilesServer;
 use proto::names::v1::names_server::NamesServer;
+use proto::objects::v1::objects_server::ObjectsServer;
 use proto::trash::v1::trash_server::TrashServer;
 use server::control::{Limits, Routes, serve};
 
@@ -103,6 +105,7 @@ impl Fake {
             let routes = routes.with(TrashServer::new(trash::Trash(Arc::clone(&world))));
             let routes = routes.with(AccessServer::new(access::Access(Arc::clone(&world))));
             let routes = routes.with(BucketsServer::new(buckets::Buckets(Arc::clone(&world))));
+            let routes = routes.with(ObjectsServer::new(objects::Objects(Arc::clone(&world))));
             let (address, stop) = start_control_server(&supernode_identity, routes, &all).await;
             world.state().supernodes.push(address);
             supernode_stops.push(stop);

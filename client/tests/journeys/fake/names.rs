@@ -8,14 +8,16 @@ use proto::error::RpcError;
 use proto::names::v1::names_server::Names;
 use proto::names::v1::{
     AbortUploadRequest, BatchDeleteReply, BatchDeleteRequest, BatchOpenUploadReply, BatchOpenUploadRequest,
-    BatchResolveReply, BatchResolveRequest, BatchStatReply, BatchStatRequest, Bucket, CreateUserRequest, DeleteReply,
-    DeleteRequest, Endpoint, Entry, GetUploadRequest, GroupMember, GroupStatus, HelloReply, HelloRequest,
+    BatchResolveReply, BatchResolveRequest, BatchStatReply, BatchStatRequest, Bucket, CreateUserRequest, DeleteOutcome,
+    DeleteReply, DeleteRequest, Endpoint, Entry, GetUploadRequest, GroupMember, GroupStatus, HelloReply, HelloRequest,
     ListBucketsReply, ListBucketsRequest, ListReply, ListRequest, ListUsersReply, ListUsersRequest, LoginReply,
-    LoginRequest, LogoutRequest, MakeDirectoryRequest, OpenUploadRequest, RenameRequest, ReportCacheUseReply,
-    ReportCacheUseRequest, ResolveReply, ResolveRequest, SearchReply, SearchRequest, SetBucketRequest,
-    SetPasswordRequest, SetQuotaRequest, SetRoleRequest, SetUserEnabledRequest, StatRequest, StatusReply,
+    LoginRequest, LogoutRequest, MakeDirectoryRequest, OpenUploadRequest, Refusal, RenameRequest, ReportCacheUseReply,
+    ReportCacheUseRequest, ResolveOutcome, ResolveReply, ResolveRequest, SearchReply, SearchRequest, SetBucketRequest,
+    SetPasswordRequest, SetQuotaRequest, SetRoleRequest, SetUserEnabledRequest, StatOutcome, StatRequest, StatusReply,
     StatusRequest, UploadSession, UploadState, UploadStatus, User, WhoAmIRequest,
 };
+use proto::{IDEMPOTENCY_BORN_HEADER, IDEMPOTENCY_KEY_HEADER};
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
 use super::world::{State, Upload, World, idempotency_key, not_found};
@@ -23,6 +25,8 @@ use super::world::{State, Upload, World, idempotency_key, not_found};
 type Answer<T> = Result<Response<T>, Status>;
 
 const TOKEN: &str = "Bearer sesame";
+/// The level of the previous release.
+const FEATURE_LEVEL: u32 = 21;
 
 pub(crate) struct Supernode {
     pub(crate) world: Arc<World>,
@@ -71,6 +75,20 @@ impl Supernode {
     }
 }
 
+/// One item of a batch as a request of its own, so that it is counted and meets its faults.
+fn single<R>(metadata: &MetadataMap, item: R) -> Request<R> {
+    Request::from_parts(metadata.clone(), Default::default(), item)
+}
+
+/// The reply or the refusal of one item. A temporary error fails the whole batch.
+fn split_outcome<T>(answer: Answer<T>) -> Result<(Option<T>, Option<Refusal>), Status> {
+    match answer.map_err(RpcError::from) {
+        Ok(reply) => Ok((Some(reply.into_inner()), None)),
+        Err(error) if error.kind.is_passing() => Err(error.into()),
+        Err(error) => Ok((None, Some(error.into()))),
+    }
+}
+
 fn session(state: &mut State, id: u64) -> Result<UploadSession, RpcError> {
     let is_inline = state.version(id).is_some_and(|version| version.content.is_some());
     if is_inline {
@@ -106,8 +124,8 @@ impl Names for Supernode {
                 supernodes: state.supernodes.iter().enumerate().map(endpoint).collect(),
                 dedupe_window_millis: 1 << 30,
                 inline_file_bytes_max: state.inline_file_bytes_max,
-                takes_batches: false,
-                feature_level: state.feature_level,
+                takes_batches: true,
+                feature_level: FEATURE_LEVEL,
             })
         };
         self.world.answer("hello", hello).await
@@ -118,7 +136,7 @@ impl Names for Supernode {
         let login = |state: &mut State| {
             // The user `marked` has a password that was stored with a byte order mark.
             let right = if request.user == "marked" { "\u{feff}secret" } else { "secret" };
-            if request.password != right {
+            if request.password != right && request.password.strip_prefix('\u{feff}') != Some(right) {
                 return Err(RpcError::new(Kind::Denied, "E_LOGIN", "user and password do not fit"));
             }
             Ok(LoginReply {
@@ -249,8 +267,9 @@ impl Names for Supernode {
                 return Err(super::world::not_found(&asked.path));
             }
             let entry = state.entry_of(&asked.path, asked.version)?;
+            let lineage = entry.version;
             if let Some(content) = state.version(entry.version).and_then(|version| version.content.clone()) {
-                return Ok(ResolveReply { entry: Some(entry), content: Some(content), ..ResolveReply::default() });
+                return Ok(ResolveReply { lineage, entry: Some(entry), content: Some(content), ..Default::default() });
             }
             Ok(ResolveReply {
                 part: None,
@@ -260,6 +279,7 @@ impl Names for Supernode {
                 entry: Some(entry),
                 content: None,
                 gone: false,
+                lineage,
                 ..Default::default()
             })
         };
@@ -271,23 +291,43 @@ impl Names for Supernode {
     }
 
     async fn report_cache_use(&self, _: Request<ReportCacheUseRequest>) -> Answer<ReportCacheUseReply> {
-        Err(Status::unimplemented("as at an older supernode"))
+        Err(Status::unimplemented(""))
     }
 
     async fn batch_open_upload(&self, _: Request<BatchOpenUploadRequest>) -> Answer<BatchOpenUploadReply> {
-        Err(Status::unimplemented("as at an older supernode"))
+        Err(Status::unimplemented(""))
     }
 
-    async fn batch_stat(&self, _: Request<BatchStatRequest>) -> Answer<BatchStatReply> {
-        Err(Status::unimplemented("as at an older supernode"))
+    async fn batch_stat(&self, request: Request<BatchStatRequest>) -> Answer<BatchStatReply> {
+        let (metadata, _, batch) = request.into_parts();
+        let mut outcomes = Vec::new();
+        for item in batch.items {
+            let (reply, refusal) = split_outcome(self.stat(single(&metadata, item)).await)?;
+            outcomes.push(StatOutcome { reply, refusal });
+        }
+        Ok(Response::new(BatchStatReply { outcomes }))
     }
 
-    async fn batch_resolve(&self, _: Request<BatchResolveRequest>) -> Answer<BatchResolveReply> {
-        Err(Status::unimplemented("as at an older supernode"))
+    async fn batch_resolve(&self, request: Request<BatchResolveRequest>) -> Answer<BatchResolveReply> {
+        let (metadata, _, batch) = request.into_parts();
+        let mut outcomes = Vec::new();
+        for item in batch.items {
+            let (reply, refusal) = split_outcome(self.resolve(single(&metadata, item)).await)?;
+            outcomes.push(ResolveOutcome { reply, refusal });
+        }
+        Ok(Response::new(BatchResolveReply { outcomes }))
     }
 
-    async fn batch_delete(&self, _: Request<BatchDeleteRequest>) -> Answer<BatchDeleteReply> {
-        Err(Status::unimplemented("as at an older supernode"))
+    async fn batch_delete(&self, request: Request<BatchDeleteRequest>) -> Answer<BatchDeleteReply> {
+        let (mut metadata, _, batch) = request.into_parts();
+        let mut outcomes = Vec::new();
+        for item in batch.items {
+            metadata.insert(IDEMPOTENCY_KEY_HEADER, hex::encode(item.idempotency_key).parse().unwrap());
+            metadata.insert(IDEMPOTENCY_BORN_HEADER, item.key_born_millis.into());
+            let (reply, refusal) = split_outcome(self.delete(single(&metadata, item.request.unwrap())).await)?;
+            outcomes.push(DeleteOutcome { reply, refusal });
+        }
+        Ok(Response::new(BatchDeleteReply { outcomes }))
     }
 
     /// Returns pages of two entries.

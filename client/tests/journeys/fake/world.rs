@@ -90,11 +90,10 @@ pub(crate) struct State {
     /// The grants of the copies that clients reported as unreadable.
     pub(crate) reported: Vec<bytes::Bytes>,
     pub(crate) accounts: Vec<Account>,
-    /// The caller's rights at every path; `None` if the supernodes are too old to report them.
+    /// The caller's rights at every path; `None` if the supernodes refuse to report them.
     pub(crate) rights: Option<proto::rights::Rights>,
     /// The requests that configured a bucket.
     pub(crate) bucket_changes: Vec<proto::buckets::v1::ConfigureBucketRequest>,
-    pub(crate) feature_level: u32,
     /// Whether each rename allowed the replacement of a file.
     pub(crate) renames: Vec<bool>,
     /// The encoded replies to mutating calls, by idempotency key.
@@ -149,7 +148,6 @@ impl Default for State {
             accounts: vec![Account::me()],
             rights: None,
             bucket_changes: Vec::new(),
-            feature_level: 20,
             renames: Vec::new(),
             answered: BTreeMap::new(),
             script: BTreeMap::new(),

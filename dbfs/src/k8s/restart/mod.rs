@@ -61,11 +61,7 @@ pub(super) async fn run(context: &Context, args: RestartArgs) -> Result<(), Fail
 async fn wait_for_driver(context: &Context, api: &Api<'_>, interval: Duration) -> Result<(), Failure> {
     let mut shown = String::new();
     loop {
-        let daemon_sets = match api.list(APPS, "daemonsets", DRIVER).await {
-            // The chart of 0.3.0 does not grant this right.
-            Err(failure) if failure.code == ErrorCode::Denied => return Ok(()),
-            listed => listed?,
-        };
+        let daemon_sets = api.list(APPS, "daemonsets", DRIVER).await?;
         let Some(part) = missing_driver_part(&daemon_sets, &api.list(APPS, "deployments", DRIVER).await?) else {
             return Ok(());
         };

@@ -36,11 +36,7 @@ export const canShare = (item) =>
 export const subject = (items) => (items[0] && !items[1] ? nameOf(items[0].path) : count(items.length, "item"));
 
 /** @param {string} path @returns {Promise<Entry>} */
-export function stat(path) {
-  return get("stat", { path, details: true }).catch((error) =>
-    hasCode(error, "E_FEATURE_LEVEL") ? get("stat", { path }) : Promise.reject(error),
-  );
-}
+export const stat = (path) => get("stat", { path, details: true });
 
 /** @param {string} path */
 export const statIfPresent = (path) =>
@@ -50,22 +46,19 @@ export const statIfPresent = (path) =>
 export const statFolder = (path) => stat(path).catch(() => ({ path, kind: "directory" }));
 
 /**
- * Loads `length` entries with their details. Older supernodes refuse `options` and details, and all supernodes refuse
- * to sort a huge folder. The request is then repeated without them.
+ * Loads `length` entries with their details. The supernodes refuse to sort a huge folder, and those of the previous
+ * release refuse to sort by modification time. The request is then repeated without `options`.
  * @param {{route: string, query: Query, signal: AbortSignal}} source @param {Query} options @param {number} length
  * @returns {Promise<Pages<Entry>>}
  */
-export async function loadEntries({ route, query, signal }, options, length, details = true) {
+export async function loadEntries({ route, query, signal }, options, length) {
   /** @type {Pages<Entry>} */
-  const pages = new Pages(route, { ...query, ...options, details }, signal, isShown);
+  const pages = new Pages(route, { ...query, ...options, details: true }, signal, isShown);
   try {
     await pages.load(length);
     return pages;
   } catch (error) {
-    const lacksLevel = hasCode(error, "E_FEATURE_LEVEL");
-    // Supernodes that lack only this order still have details.
-    const isOld = details && lacksLevel && options.sort !== "mtime";
-    if (!isOld && !(options.sort && (lacksLevel || hasCode(error, "E_TOO_MANY_ENTRIES")))) throw error;
-    return loadEntries({ route, query, signal }, {}, length, !isOld);
+    if (!options.sort || !(hasCode(error, "E_FEATURE_LEVEL") || hasCode(error, "E_TOO_MANY_ENTRIES"))) throw error;
+    return loadEntries({ route, query, signal }, {}, length);
   }
 }

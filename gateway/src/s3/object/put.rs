@@ -59,7 +59,7 @@ pub(in crate::s3) struct WriteMode {
     pub(super) versioning: VersioningState,
     /// `versioning` comes from a hint, so the supernodes must check it.
     is_assumed: bool,
-    /// The operation, for the change feed. `None` without a feed, because older supernodes do not know it.
+    /// The operation, for the change feed. `None` without a feed.
     recorded_as: Option<Operation>,
 }
 
@@ -101,9 +101,7 @@ impl Content {
 pub(in crate::s3) async fn put(call: &Call, payload: Payload) -> Result<Response> {
     let (caller, expected) = (&call.caller, ExpectedDigests::from_headers(call, true)?);
     let (known, bucket) = (&caller.exchange.gateway.s3_hints.versioning, (caller.user.id, call.bucket()));
-    let may_assume = upload::whole_length(caller, payload.length).is_some()
-        && caller.objects().checks_assumptions()
-        && !description::needs_settings(call);
+    let may_assume = upload::whole_length(caller, payload.length).is_some() && !description::needs_settings(call);
     let stored = match known.get(&bucket).filter(|_| may_assume) {
         Some(versioning) => store_on_assumption(call, versioning, payload, expected)
             .await

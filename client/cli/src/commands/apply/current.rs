@@ -35,7 +35,6 @@ pub(super) struct CurrentState {
 }
 
 impl CurrentState {
-    /// Fails with `E_FEATURE_LEVEL` if the file uses a feature that the servers do not support.
     pub(super) async fn read(client: &Client, desired: &DesiredState, file: &str) -> Result<Self, Failure> {
         let users = client.list_users().await?;
         let buckets = client.list_bucket_details().await?;
@@ -47,9 +46,6 @@ impl CurrentState {
         if desired.uses_shared_access() {
             let groups = client.list_groups(None).all().await?;
             current.groups = groups.into_iter().map(|group| (group.name, BTreeSet::from_iter(group.members))).collect();
-        }
-        if desired.uses_public_read_level() {
-            client.require_public_read().await?;
         }
         for user in current.users.keys().filter(|user| desired.keys.iter().any(|key| key.user == **user)) {
             current
@@ -76,7 +72,7 @@ impl CurrentState {
             if !current.grants.get(&key).copied().unwrap_or_default().contains(grant.rights)
                 && checked.insert((path.clone(), key.1 == Grantee::Everyone))
                 && let Some(file) = destination::find_nearest(client, path).await?.filter(|entry| entry.is_file())
-                && !is_file_grant(client, &file.path, path, &key.1).await?
+                && !is_file_grant(&file.path, path, &key.1)
             {
                 current.files.insert(path.clone());
             }

@@ -216,11 +216,6 @@ impl DesiredState {
     pub(super) fn uses_shared_access(&self) -> bool {
         !self.groups.is_empty() || !self.grants.is_empty()
     }
-
-    /// Whether the file has keys or grants to everyone.
-    pub(super) fn uses_public_read_level(&self) -> bool {
-        !self.keys.is_empty() || self.grants.iter().any(|grant| grant.everyone)
-    }
 }
 
 fn check_quota(file: &str, name: &Spanned<String>, quota: Option<Quota>) -> Result<(), Failure> {

@@ -89,7 +89,7 @@ pub(super) async fn run(context: &Context, connection: &Connection, args: Args) 
                     console.note(&format!("deleting {text}"));
                     delete_snapshots(client, name, snapshots.schedule).await?;
                 }
-                // Servers that support version history also support multipart uploads.
+                // Without its settings, the bucket is gone, or the caller has lost access to it.
                 (began, may_purge, with_uploads) = (clock.now(), false, history.is_some());
             }
             ErrorCode::NotEmpty if args.force => {
@@ -108,10 +108,7 @@ pub(super) async fn run(context: &Context, connection: &Connection, args: Args) 
 
 /// Lists the snapshots of `bucket`. Fails if one of them cannot be deleted now.
 async fn deletable_snapshots(client: &Client, bucket: &str) -> Result<SnapshotList, Failure> {
-    let list = match client.snapshots(bucket).await {
-        Err(error) if error.error_code() == ErrorCode::FeatureLevel => SnapshotList::default(),
-        list => list?,
-    };
+    let list = client.snapshots(bucket).await?;
     list.snapshots.iter().try_for_each(|it| snapshot::list::check_unlocked(bucket, it))?;
     if let Some(restore) = list.restore.as_ref().filter(|restore| !restore.finished) {
         let message = format!("the restore of {} is still in progress", restore.from);

@@ -105,7 +105,7 @@ impl Executor<'_> {
             if let Some(seen) = replaced.map(|entry| entry.metadata) {
                 options.metadata.extend(attributes::kept_permissions(&seen, &options.metadata));
                 options.metadata = attributes::user_entries(seen.clone()).chain(options.metadata).collect();
-                self.client.base_metadata_on(&mut options.metadata, seen).await?;
+                client::upload::base_metadata_on(&mut options.metadata, seen);
             }
             if let Some(found) = &step.difference.local {
                 is_settled = self.fingerprints.settle(local, found).await;

@@ -123,8 +123,6 @@ impl Roots {
             Ok(_) => Err(Failure::of(ErrorCode::Denied, format!("--delete needs the right list on all of {remote}"))
                 .hint("sync a directory that you may list completely, or omit --delete")
                 .at(remote)),
-            // Servers without this call have neither grants nor keys.
-            Err(failure) if failure.code == ErrorCode::FeatureLevel => Ok(()),
             Err(failure) => Err(failure.at(remote)),
         }
     }
