@@ -18,6 +18,8 @@
 //!
 //! Code below `client` takes the `Router`. A re-export is not an import, so a public path need not match the layer.
 //!
+//! Only the names that the manual shows are stable: see `docs/library.md` and `examples/manual.rs`.
+//!
 //! Read [`Client`] first, then [`upload`].
 
 #![warn(missing_docs)]

@@ -1,6 +1,7 @@
 //! Checks that no part of a released interface disappears (P12).
 //!
-//! Each file in `tests/released/` lists the items of one interface, one per line. Lines are only ever added.
+//! Each file in `tests/released/` lists the items of one interface, one per line. `docs/contributing.md` says when a
+//! line may be removed.
 
 use std::collections::BTreeSet;
 use std::path::Path;
