@@ -1,10 +1,6 @@
-//! Routes name look-ups through `resolver.rs`, and tells `dbfs demo` whether this build is optimized.
+//! Routes name look-ups through `resolver.rs`.
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rustc-link-arg-bins=-Wl,--wrap=getaddrinfo");
-    println!("cargo::rustc-check-cfg=cfg(unoptimized)");
-    if std::env::var_os("OPT_LEVEL").is_some_and(|level| level == "0") {
-        println!("cargo::rustc-cfg=unoptimized");
-    }
 }

@@ -7,11 +7,11 @@ use clap::error::{ContextKind, ErrorKind};
 use clap::{CommandFactory, FromArgMatches, Parser};
 use cli::options::{Options, is_dry_run};
 use cli::output::failure::{Exit, Failure};
+use diagnostics::{bench, debug, demo, doctor, monitoring};
+use install::{cert, cluster, encryption, k8s, local, machine};
+use recovery::{backup, salvage};
 
-use crate::{
-    backup, bench, cert, cluster, completion, debug, demo, doctor, encryption, guesses, help, import, k8s, local,
-    machine, man, monitoring, mount, node, role, salvage,
-};
+use crate::{completion, guesses, help, man, node};
 
 /// A replicated, self-healing distributed file system in one binary.
 #[derive(Clone, Debug, Parser)]
@@ -46,10 +46,10 @@ pub(crate) struct CommandLine {
 pub(crate) enum Command {
     #[command(flatten)]
     Client(cli::Command),
-    Mount(mount::args::Args),
+    Mount(mount_command::args::Args),
     #[command(alias = "umount")]
-    Unmount(mount::unmount::Args),
-    Import(import::command::Args),
+    Unmount(mount_command::unmount::Args),
+    Import(import::Args),
     Cluster(cluster::Args),
     Node(node::Args),
     Backup(backup::Args),
@@ -72,7 +72,7 @@ pub(crate) enum Command {
     Encryption(encryption::Args),
     Monitoring(monitoring::Args),
     K8s(k8s::Args),
-    Csi(crate::csi::command::Args),
+    Csi(csi::Args),
     /// Prints a commented configuration file with all defaults
     ConfigDefaults,
     Completion(completion::Args),

@@ -1,48 +1,27 @@
-//! `dbfs`, the one binary: the commands of `cli`, the server roles, and a local installation of real processes.
+//! `dbfs`, the one binary.
 //!
-//! Owns process-level concerns: arguments, signals, logs, exit codes, configuration files and child processes. It
-//! contains no storage logic. Read `command_line.rs` first, then `role.rs`, then `local/mod.rs`.
+//! **Owns**: the command line and its help, signals, the runtime, the exit code, and the dispatch to the crate that
+//! implements a command.
+//!
+//! **Never knows**: how a command works.
+//!
+//! Read `command_line.rs` first, then `run` below.
 
 mod command_line;
+mod node;
+
+mod completion;
 mod guesses;
 mod help;
+mod man;
 
-mod config;
 mod descriptors;
-mod hardware;
-mod logs;
-mod monitoring;
-mod rejoin;
 mod resolver;
-mod role;
 mod signals;
 mod streams;
 
-mod cert;
-mod completion;
-mod encryption;
-mod k8s;
-
-mod backup;
-mod bench;
-mod cluster;
-mod csi;
-mod debug;
-mod demo;
-mod doctor;
-mod import;
-mod local;
-mod machine;
-mod man;
-mod mount;
-mod node;
-mod salvage;
-mod stopped;
-
 #[cfg(test)]
-mod compatibility;
-#[cfg(test)]
-mod fuzz;
+mod tests;
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -58,8 +37,9 @@ use common::net::TASKS_PER_EVENT_CHECK;
 use common::shutdown::Shutdown;
 use common::task;
 use common::time::Clock;
-use local::launch::RUNTIME_THREADS;
-use mount::fstab::Call;
+use install::local::launch::RUNTIME_THREADS;
+use mount_command::detach;
+use mount_command::fstab::{self, Call};
 use proto::error::ErrorCode;
 
 /// Extra time after a command's grace period before the process exits anyway.
@@ -67,7 +47,7 @@ const END_WITHIN: Duration = Duration::from_millis(500);
 
 fn main() -> ExitCode {
     resolver::disable_modules();
-    let arguments = match mount::fstab::translate(std::env::args_os().collect()) {
+    let arguments = match fstab::translate(std::env::args_os().collect()) {
         Ok(Call::Run(arguments)) => arguments,
         Ok(Call::Fake) => return ExitCode::SUCCESS,
         Err(message) => {
@@ -84,8 +64,8 @@ fn main() -> ExitCode {
     let mut context = Context::of_process(line.options.clone(), Environment::of_process(), shutdown.clone());
     context.console = context.console.without(streams::closed());
     let context = Arc::new(context);
-    if matches!(&line.command, Command::Mount(args) if mount::detach::is_parent(args, &context.environment)) {
-        let started = mount::detach::start_child(&arguments);
+    if matches!(&line.command, Command::Mount(args) if detach::is_parent(args, &context.environment)) {
+        let started = detach::start_child(&arguments);
         return started.unwrap_or_else(|error| fail_with_io_error(&context, "start the mount process", &error).into());
     }
     let runtime = match runtime_builder(&line.command).enable_all().build() {
@@ -114,7 +94,7 @@ fn main() -> ExitCode {
                 // For a server, SIGTERM is a normal shutdown (exit 0) and Ctrl-C is an interruption (exit 130).
                 Ok(()) if serves && interrupted.is_set() => Exit::Interrupted,
                 Ok(()) => Exit::Ok,
-                Err(failure) => fail(&context, &k8s::hints::adapt(&context, failure)),
+                Err(failure) => fail(&context, &install::k8s::hints::adapt(&context, failure)),
             }
         }
     }));
@@ -174,45 +154,45 @@ async fn run(context: &Context, line: CommandLine, hurry: &Shutdown) -> Result<(
     }
     if !line.command.is_server() {
         let filter = match line.options.verbose {
-            0 if matches!(line.command, Command::Mount(_)) => "error,dbfs_mount=warn,dbfs::mount=warn,dbfs::logs=warn",
-            0 | 1 if matches!(line.command, Command::Csi(_)) => "warn,dbfs::csi=info,dbfs_csi=info",
+            0 if matches!(line.command, Command::Mount(_)) => {
+                "error,dbfs_mount=warn,dbfs_mount_command=warn,dbfs_cli::logs=warn"
+            }
+            0 | 1 if matches!(line.command, Command::Csi(_)) => "warn,dbfs_csi=info",
             0 => "error",
             1 => "warn,dbfs_client=info",
             _ => "info,dbfs_client=debug,dbfs_mount=debug",
         };
-        let started = logs::start(context, filter, None);
+        let started = cli::logs::start(context, filter, None);
         started.map_err(|error| Failure::usage(format!("DBFS_LOG is not a valid filter: {error}")))?;
     }
     context.console.announce_dry_run();
     let grace = line.command.shutdown_timeout();
     let result = match line.command {
         Command::Client(command) => cli::run(context, command).await,
-        Command::Mount(args) => Box::pin(mount::serve::run(context, args, hurry)).await,
-        Command::Unmount(args) => run_interruptible(context, grace, mount::unmount::run(context, args)).await,
-        Command::Import(args) => run_interruptible(context, grace, Box::pin(import::command::run(context, args))).await,
-        Command::Supernode(args) => role::supernode(context, args).await,
-        Command::Chunkserver(args) => role::chunkserver(context, args).await,
-        Command::Gateway(args) => role::gateway(context, args).await,
-        Command::Server(args) => Box::pin(machine::command::run(context, args)).await,
-        Command::Config(args) => {
-            run_interruptible(context, grace, Box::pin(machine::config_command::run(context, args))).await
-        }
-        Command::Up(args) => run_interruptible(context, grace, Box::pin(local::up::run(context, args))).await,
-        Command::Down(args) => run_interruptible(context, grace, local::down::run(context, args)).await,
-        Command::Demo(args) => run_interruptible(context, grace, demo::run(context, args)).await,
-        Command::Bench(args) => run_interruptible(context, grace, bench::run(context, args)).await,
-        Command::Doctor(args) => run_interruptible(context, grace, doctor::run(context, args)).await,
-        Command::Debug(args) => run_interruptible(context, grace, debug::run(context, args)).await,
-        Command::Salvage(args) => run_interruptible(context, grace, Box::pin(salvage::run(context, args))).await,
-        Command::Cluster(args) => cluster::run(context, args).await,
+        Command::Mount(args) => mount_command::run_mount(context, args, hurry).await,
+        Command::Unmount(args) => run_interruptible(context, grace, mount_command::run_unmount(context, args)).await,
+        Command::Import(args) => run_interruptible(context, grace, import::run(context, args)).await,
+        Command::Supernode(args) => role::run_supernode(context, args).await,
+        Command::Chunkserver(args) => role::run_chunkserver(context, args).await,
+        Command::Gateway(args) => role::run_gateway(context, args).await,
+        Command::Server(args) => install::run_server(context, args).await,
+        Command::Config(args) => run_interruptible(context, grace, install::run_config(context, args)).await,
+        Command::Up(args) => run_interruptible(context, grace, install::run_up(context, args)).await,
+        Command::Down(args) => run_interruptible(context, grace, install::run_down(context, args)).await,
+        Command::Demo(args) => run_interruptible(context, grace, diagnostics::run_demo(context, args)).await,
+        Command::Bench(args) => run_interruptible(context, grace, diagnostics::run_bench(context, args)).await,
+        Command::Doctor(args) => run_interruptible(context, grace, diagnostics::run_doctor(context, args)).await,
+        Command::Debug(args) => run_interruptible(context, grace, diagnostics::run_debug(context, args)).await,
+        Command::Salvage(args) => run_interruptible(context, grace, recovery::run_salvage(context, args)).await,
+        Command::Cluster(args) => install::run_cluster(context, args).await,
         Command::Node(args) => node::run(context, args).await,
-        Command::Backup(args) => run_interruptible(context, grace, Box::pin(backup::run(context, args))).await,
-        Command::Cert(args) => cert::run(context, args).await,
-        Command::Encryption(args) => run_interruptible(context, grace, encryption::run(context, args)).await,
-        Command::Monitoring(args) => monitoring::run(context, args),
-        Command::K8s(args) => run_interruptible(context, grace, Box::pin(k8s::run(context, args))).await,
-        Command::Csi(args) => Box::pin(crate::csi::command::run(context, args)).await,
-        Command::ConfigDefaults => config::print_defaults(context),
+        Command::Backup(args) => run_interruptible(context, grace, recovery::run_backup(context, args)).await,
+        Command::Cert(args) => install::run_cert(context, args).await,
+        Command::Encryption(args) => run_interruptible(context, grace, install::run_encryption(context, args)).await,
+        Command::Monitoring(args) => diagnostics::monitoring::run(context, args),
+        Command::K8s(args) => run_interruptible(context, grace, install::run_k8s(context, args)).await,
+        Command::Csi(args) => csi::run(context, args).await,
+        Command::ConfigDefaults => role::config::print_defaults(context),
         Command::Completion(args) => completion::run(context, CommandLine::command(), &args),
         Command::Man(args) => man::run(context, CommandLine::command(), &args),
     };

@@ -1,17 +1,12 @@
 //! `dbfs node`: combines the node commands of `cli` with the commands that run on a node's own machine.
 
-mod disk;
-pub(crate) mod disk_list;
-mod join;
-pub(crate) mod new_server;
-mod recover;
-mod reset;
-
 use std::time::Duration;
 
 use cli::context::Context;
 use cli::output::failure::Failure;
 use cli::run_interruptible;
+use install::node::{disk, join};
+use recovery::{recover, reset};
 
 /// Lists, adds, drains, retires and restores nodes and supernodes.
 #[derive(Clone, Debug, clap::Args)]
@@ -31,11 +26,12 @@ enum Verb {
 }
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    match args.verb {
-        Verb::Ordinary(verb) => cli::run(context, cli::Command::Node(verb)).await,
-        Verb::Join(args) => run_interruptible(context, Some(Duration::ZERO), join::run(context, args)).await,
-        Verb::Disk(args) => run_interruptible(context, Some(Duration::ZERO), disk::run(context, args)).await,
-        Verb::Recover(args) => run_interruptible(context, Some(Duration::ZERO), recover::run(context, args)).await,
-        Verb::Reset(args) => run_interruptible(context, Some(Duration::ZERO), reset::run(context, args)).await,
-    }
+    let work = match args.verb {
+        Verb::Ordinary(verb) => return cli::run(context, cli::Command::Node(verb)).await,
+        Verb::Join(args) => install::run_node_join(context, args),
+        Verb::Disk(args) => install::run_node_disk(context, args),
+        Verb::Recover(args) => recovery::run_node_recover(context, args),
+        Verb::Reset(args) => recovery::run_node_reset(context, args),
+    };
+    run_interruptible(context, Some(Duration::ZERO), work).await
 }

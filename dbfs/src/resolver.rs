@@ -72,9 +72,9 @@ fn local_address(name: &str) -> Option<IpAddr> {
     if name.trim_end_matches(".localdomain").rsplit('.').next() == Some("localhost") {
         return Some(loopback);
     }
-    let is_own = name.eq_ignore_ascii_case(&crate::config::host())
+    let is_own = name.eq_ignore_ascii_case(&role::config::host())
         && resolves_own_name(&std::fs::read_to_string(NSS_CONFIG).unwrap_or_default());
-    is_own.then(|| crate::machine::address::primary().unwrap_or(loopback))
+    is_own.then(|| install::machine::address::primary().unwrap_or(loopback))
 }
 
 fn resolves_own_name(nss_config: &str) -> bool {

@@ -1,30 +1,17 @@
-//! Shutdown triggers: signals and the lifeline.
+//! Turns signals into a shutdown or a reload.
 //!
 //! The first SIGINT or SIGTERM starts a graceful shutdown, and the second exits immediately. SIGHUP ends a command. A
 //! server does not exit on SIGHUP, which may only mean that its terminal has closed. Instead the server reloads its
 //! certificates and its list of disks.
-//!
-//! The lifeline is a pipe from `dbfs up` to the stdin of each server that it started. When the parent dies, for
-//! whatever reason, the pipe closes and the server exits too, so that no process is left over. A parent that leaves its
-//! children running writes [`DETACH`] first.
 
-use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
-use cli::output::failure::Exit;
+use cli::process::exit_immediately;
 use common::reload::Reload;
 use common::shutdown::Shutdown;
 use common::task;
-use common::time::Clock;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-
-/// The byte that a parent writes into the lifeline before it leaves its children running.
-pub(crate) const DETACH: u8 = b'D';
-
-/// How long a graceful shutdown may take after the parent has died.
-const ORPHAN_GRACE: Duration = Duration::from_secs(10);
 
 /// What a process does on SIGHUP. The signal is sent when the terminal closes, or by an operator.
 #[derive(Clone, Debug)]
@@ -108,32 +95,4 @@ fn ignored_signals() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0)
-}
-
-/// Ends this process when its parent has died.
-pub(crate) fn exit_with_parent(shutdown: &Shutdown, clock: &Clock) {
-    let (gone, parent_gone) = tokio::sync::oneshot::channel();
-    // A separate thread, because the read blocks and must not delay the exit.
-    std::thread::spawn(move || {
-        let mut byte = [0];
-        let detached = matches!(std::io::stdin().read(&mut byte), Ok(1)) && byte == [DETACH];
-        if !detached {
-            // An error means that this process is already ending.
-            let _ = gone.send(());
-        }
-    });
-    let (shutdown, clock) = (shutdown.clone(), clock.clone());
-    task::spawn(async move {
-        if parent_gone.await.is_ok() {
-            tracing::info!("the parent process has died: shutting down");
-            shutdown.trigger();
-            clock.sleep(ORPHAN_GRACE).await;
-            exit_immediately();
-        }
-    });
-}
-
-#[allow(clippy::disallowed_methods, reason = "the second signal asks for an exit at once")]
-fn exit_immediately() -> ! {
-    std::process::exit(Exit::Interrupted.number().into())
 }

@@ -69,3 +69,9 @@ pub fn summarize(servers: &[ServerKey]) -> Option<String> {
     let parts = counts.into_iter().map(|(state, count)| format!("{state} ({})", human::count(count, "server")));
     Some(Vec::from_iter(parts).join(", "))
 }
+
+/// Warns that no backup can be read with the master key `key`.
+pub fn warn_of_key(context: &Context, key: &str) {
+    let text = client::backup::describe_key_without_backup(key);
+    context.console.warn(&format!("{text}: keep the earlier keys, and run `dbfs backup create`"));
+}

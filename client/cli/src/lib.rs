@@ -9,7 +9,9 @@
 //! then `connection.rs`, then `commands/upload.rs`.
 
 pub mod context;
+pub mod logs;
 pub mod options;
+pub mod process;
 
 mod assignments;
 pub mod certificates;

@@ -10,37 +10,19 @@ use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use cli::context::Context;
-use cli::output::failure::Failure;
 use common::telemetry::{self, Exporter};
 use common::time::Clock;
 
-use server::probes::Owner;
+use crate::context::Context;
 
 /// Starts logging to stderr, as text or JSON. Spans also go to `exporter`.
-pub(crate) fn start(context: &Context, filter: &str, exporter: Option<Exporter>) -> Result<(), String> {
+pub fn start(context: &Context, filter: &str, exporter: Option<Exporter>) -> Result<(), String> {
     let started = if context.console.is_json() {
         telemetry::start_to(filter, || JsonLines(io::stderr()), false, exporter)
     } else {
         telemetry::start_to(filter, io::stderr, io::stderr().is_terminal(), exporter)
     };
     started.map_err(|error| error.to_string())
-}
-
-/// Creates a trace exporter for the server `process`, if the environment configures a collector.
-#[cfg(feature = "otlp")]
-pub(crate) fn exporter(context: &Context, process: &Owner) -> Result<Option<Exporter>, Failure> {
-    if !otlp::is_configured(|name| context.environment.get(name)) {
-        return Ok(None);
-    }
-    let exporter = otlp::exporter(&format!("dbfs-{}", process.cluster), &process.node, None);
-    exporter.map(Some).map_err(|error| Failure::of(client::ErrorCode::Config, format!("cannot export traces: {error}")))
-}
-
-#[cfg(not(feature = "otlp"))]
-#[allow(clippy::unnecessary_wraps, reason = "it can fail with the otlp feature")]
-pub(crate) const fn exporter(_context: &Context, _process: &Owner) -> Result<Option<Exporter>, Failure> {
-    Ok(None)
 }
 
 /// Writes each event as one JSON object.
@@ -64,7 +46,7 @@ const BYTES_MAX: u64 = 16 << 20;
 const PERIOD: Duration = Duration::from_secs(10);
 
 /// Rotates the log at `path` whenever it is too long. Never returns.
-pub(crate) async fn rotate_periodically(path: PathBuf, clock: Clock) {
+pub async fn rotate_periodically(path: PathBuf, clock: Clock) {
     loop {
         clock.sleep(PERIOD).await;
         let file = path.clone();

@@ -3,20 +3,22 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ::csi::socket::{self, Listener};
 use clap::builder::NonEmptyStringValueParser;
 use cli::context::Context;
 use cli::output::failure::Failure;
 use common::task;
+use server::seams::Seams;
 
-use super::node::service::NodeService;
-use super::state::StateDirectory;
-use super::{controller, mounter};
+use crate::identity::{DEFAULT_NAME, parse_driver_name};
+use crate::node::service::NodeService;
+use crate::socket::{self, Listener};
+use crate::state::StateDirectory;
+use crate::{controller, mounter};
 
 /// Runs a part of the CSI driver, which gives volumes to Kubernetes pods
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "The Helm chart runs these commands:\n  helm install dbfs k8s/chart --set csi.enabled=true")]
-pub(crate) struct Args {
+pub struct Args {
     #[command(subcommand)]
     verb: Verb,
 }
@@ -67,7 +69,7 @@ struct PluginArgs {
     #[arg(long, value_name = "FILE", value_parser = parse_socket)]
     socket: PathBuf,
     /// The name of the driver in Kubernetes
-    #[arg(long, value_name = "NAME", default_value = ::csi::DEFAULT_NAME, value_parser = ::csi::parse_driver_name)]
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_NAME, value_parser = parse_driver_name)]
     driver_name: String,
 }
 
@@ -125,7 +127,7 @@ async fn run_node(context: &Context, args: NodeArgs) -> Result<(), Failure> {
     };
     let registering = async {
         let Some(directory) = &registration_dir else { return Ok(()) };
-        ::csi::registration::serve(directory, &plugin.driver_name, &plugin.socket, context.shutdown.clone())
+        crate::registration::serve(directory, &plugin.driver_name, &plugin.socket, context.shutdown.clone())
             .await
             .map_err(|error| Failure::local("cannot register with the kubelet in", directory, &error))
     };
@@ -139,7 +141,7 @@ fn listen(path: &Path) -> Result<Listener, Failure> {
 }
 
 impl MetricsArgs {
-    async fn serve(self, context: &Context, node: &str) -> Result<supernode::Seams, Failure> {
-        crate::mount::metrics::serve(context, self.metrics, node.to_owned()).await
+    async fn serve(self, context: &Context, node: &str) -> Result<Seams, Failure> {
+        mount_command::metrics::serve(context, self.metrics, node.to_owned()).await
     }
 }

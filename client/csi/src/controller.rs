@@ -15,15 +15,12 @@ mod fuzz;
 
 use std::sync::Arc;
 
-use ::csi::socket::Listener;
-use ::csi::v1;
-use ::csi::v1::controller_service_capability::{Rpc, Type, rpc};
-use ::csi::volume::{PATH, mount_flags};
 use cli::context::Context;
 use cli::output::failure::{Exit, Failure};
 use common::random::Random;
 use common::time::Clock;
 use proto::error::ErrorCode;
+use server::seams::Seams;
 use tokio::sync::{Semaphore, watch};
 use tonic::{Request, Response, Status};
 
@@ -33,16 +30,16 @@ use parameters::Capacity;
 use volume::Volume;
 use volume_id::VolumeId;
 
+use crate::socket::Listener;
+use crate::v1;
+use crate::v1::controller_service_capability::{Rpc, Type, rpc};
+use crate::volume::{PATH, mount_flags};
+
 /// Each creation makes the leader hash a password, which competes with logins.
 const CREATIONS_AT_ONCE_MAX: usize = 2;
 
 /// Serves until the shutdown, also while the supernodes are unreachable. Becomes ready with its first login.
-pub(super) async fn serve(
-    context: &Context,
-    listener: Listener,
-    driver: &str,
-    seams: &supernode::Seams,
-) -> Result<(), Failure> {
+pub(super) async fn serve(context: &Context, listener: Listener, driver: &str, seams: &Seams) -> Result<(), Failure> {
     let credentials = Credentials::read(context)?;
     let (sender, session) = watch::channel(Err("the supernodes have not answered yet".to_owned()));
     let controller = Controller {
@@ -54,7 +51,7 @@ pub(super) async fn serve(
         clock: seams.clock.clone(),
         random: seams.random.clone(),
     };
-    let server = ::csi::socket::serve_controller(listener, driver, Arc::new(controller), seams.shutdown.clone());
+    let server = crate::socket::serve_controller(listener, driver, Arc::new(controller), seams.shutdown.clone());
     let served = tokio::select! {
         served = server => served,
         never = Box::pin(login::maintain(context, &credentials, &sender, seams)) => match never {},

@@ -5,14 +5,14 @@ use tonic::{Request, Response, Status};
 use crate::v1;
 use crate::v1::plugin_capability::{Service, Type, VolumeExpansion, service, volume_expansion};
 
-pub const DEFAULT_NAME: &str = "csi.dbfs";
+pub(crate) const DEFAULT_NAME: &str = "csi.dbfs";
 const NAME_BYTES_MAX: usize = 63;
 
 /// Checks a driver name, which is also the name of a Kubernetes object and of a directory.
 ///
 /// # Errors
 /// A message with the rule.
-pub fn parse_driver_name(text: &str) -> Result<String, String> {
+pub(crate) fn parse_driver_name(text: &str) -> Result<String, String> {
     let is_label = |label: &str| {
         !label.is_empty()
             && label.trim_matches('-') == label

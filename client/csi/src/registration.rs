@@ -24,7 +24,7 @@ pub mod v1 {
 ///
 /// # Errors
 /// Kubelet has refused the driver, or no socket can be created in `directory`.
-pub async fn serve(directory: &Path, driver: &str, socket: &Path, shutdown: Shutdown) -> io::Result<()> {
+pub(crate) async fn serve(directory: &Path, driver: &str, socket: &Path, shutdown: Shutdown) -> io::Result<()> {
     let info = v1::PluginInfo {
         r#type: "CSIPlugin".to_owned(),
         name: driver.to_owned(),

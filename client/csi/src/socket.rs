@@ -40,7 +40,7 @@ type Routes = BoxCloneService<Request<Body>, Response<Body>, Infallible>;
 
 /// A listening socket. Dropping it deletes its file.
 #[derive(Debug)]
-pub struct Listener {
+pub(crate) struct Listener {
     socket: Socket,
     path: PathBuf,
     inode: u64,
@@ -48,7 +48,7 @@ pub struct Listener {
 
 impl Listener {
     /// A handle that accepts connections. The socket's file exists only as long as `self`.
-    pub fn to_async(&self) -> io::Result<UnixListener> {
+    pub(crate) fn to_async(&self) -> io::Result<UnixListener> {
         UnixListener::from_std(self.socket.try_clone()?.into())
     }
 
@@ -88,7 +88,7 @@ impl Drop for Listener {
 ///
 /// # Errors
 /// `AddrInUse` if another process listens there, `AlreadyExists` if the path is not a socket.
-pub fn listen(path: &Path) -> io::Result<Listener> {
+pub(crate) fn listen(path: &Path) -> io::Result<Listener> {
     if path.as_os_str().len() > PATH_BYTES_MAX {
         let message = format!("the path of a socket has at most {PATH_BYTES_MAX} bytes");
         return Err(io::Error::new(ErrorKind::InvalidInput, message));
@@ -117,12 +117,17 @@ fn remove_stale(path: &Path) -> io::Result<()> {
 }
 
 /// Serves the Identity and Node services until `shutdown`.
-pub async fn serve_node(listener: Listener, driver: &str, node: Arc<impl Node>, shutdown: Shutdown) -> io::Result<()> {
+pub(crate) async fn serve_node(
+    listener: Listener,
+    driver: &str,
+    node: Arc<impl Node>,
+    shutdown: Shutdown,
+) -> io::Result<()> {
     serve(listener, add_identity(driver, Routes::new(NodeServer::from_arc(node))), shutdown).await
 }
 
 /// Serves the Identity and Controller services until `shutdown`.
-pub async fn serve_controller(
+pub(crate) async fn serve_controller(
     listener: Listener,
     driver: &str,
     controller: Arc<impl Controller>,

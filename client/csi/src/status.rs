@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
-use super::state::VolumeName;
+use crate::state::VolumeName;
 
 const MESSAGE_BYTES_MAX: u64 = 16 << 20;
 pub(super) const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);

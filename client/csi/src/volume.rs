@@ -13,9 +13,9 @@ use crate::v1::volume_capability::AccessType;
 use crate::v1::volume_capability::access_mode::Mode;
 
 /// The volume attribute with the remote directory.
-pub const PATH: &str = "path";
+pub(crate) const PATH: &str = "path";
 /// The entry of a node-stage secret from which the keys of dynamic volumes are derived.
-pub const KEY_SEED: &str = "key-seed";
+pub(crate) const KEY_SEED: &str = "key-seed";
 
 /// The access key of a volume.
 #[derive(Clone, PartialEq, Eq)]
@@ -92,7 +92,7 @@ impl Value {
 ///
 /// # Errors
 /// `InvalidArgument`. The message never repeats the value of an option, which may be a secret.
-pub fn mount_flags(capability: Option<&VolumeCapability>) -> Result<Vec<String>, Status> {
+pub(crate) fn mount_flags(capability: Option<&VolumeCapability>) -> Result<Vec<String>, Status> {
     let capability = capability.ok_or_else(|| Status::invalid_argument("the volume capability is missing"))?;
     let Some(AccessType::Mount(mount)) = &capability.access_type else {
         return Err(Status::invalid_argument("a volume cannot be a block device; set volumeMode to Filesystem"));

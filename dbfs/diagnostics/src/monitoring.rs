@@ -5,14 +5,13 @@ use std::path::PathBuf;
 
 use cli::context::Context;
 use cli::output::failure::Failure;
+use install::local::layout::{InstallationDir, absolute, installation_dir};
+use install::machine::local::LocalMachine;
 use proto::error::ErrorCode;
 use serde_json::json;
 use server::metrics::{Description, Section, section};
 use service::encryption_metrics::EncryptionMetrics;
 use service::raft_metrics::RaftMetrics;
-
-use crate::local::layout::{InstallationDir, absolute, installation_dir};
-use crate::machine::local::LocalMachine;
 
 const HEADER: &str = "\
 # Metrics
@@ -27,7 +26,7 @@ key-value stores and the 20 largest users, but never paths or keys.
 
 /// Prints a Prometheus configuration or the metrics reference.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Args {
+pub struct Args {
     #[command(subcommand)]
     command: Command,
 }
@@ -50,7 +49,7 @@ enum Command {
     Metrics,
 }
 
-pub(crate) fn run(context: &Context, args: Args) -> Result<(), Failure> {
+pub fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let (key, text) = match args.command {
         Command::Prometheus { data, rules, token_file } => {
             let token_file = token_file.as_deref().map(absolute).transpose()?;
@@ -120,8 +119,8 @@ fn metrics_reference() -> String {
     sections.extend(chunkserver::metrics::sections());
     sections.extend(kv::metrics::sections());
     sections.extend(gateway::metrics::sections());
-    sections.push(section::<crate::mount::metrics::Metrics>());
-    sections.push(section::<crate::csi::mounter::metrics::Metrics>());
+    sections.push(section::<mount_command::metrics::Metrics>());
+    sections.push(section::<csi::Metrics>());
     let mut text = HEADER.to_owned();
     for Section { title, rows } in sections {
         // Writing to a string cannot fail.

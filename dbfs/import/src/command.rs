@@ -34,7 +34,7 @@ Examples:
   dbfs import s3://photos /photos --endpoint-url http://minio:9000 -n   list what cannot be imported
   dbfs import s3://photos /photos --endpoint-url http://minio:9000      copy the bucket
   dbfs import s3://logs/2026 /admin/logs --endpoint-url http://minio:9000   copy the keys below 2026/")]
-pub(crate) struct Args {
+pub struct Args {
     /// The bucket to read, or a directory in it
     #[arg(value_name = "s3://BUCKET[/PREFIX]")]
     source: String,

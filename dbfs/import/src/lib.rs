@@ -1,9 +1,14 @@
 //! `dbfs import`: copies a bucket of another S3 store, with its history.
 //!
-//! The command keeps no state between runs. It merges the version listings of both sides, so the first run, a resumed
-//! run and a later run are the same code. Read `command.rs` first, then `plan.rs`, `copy.rs` and `cross_check.rs`.
+//! **Owns**: the comparison of both sides, the order and the verification of the copies, and the translation of the
+//! bucket's settings.
+//!
+//! **Never knows**: an earlier run. It merges the version listings of both sides, so the first run, a resumed run and a
+//! later run are the same code.
+//!
+//! Read `command.rs` first, then `plan.rs`, `copy.rs` and `cross_check.rs`.
 
-pub(crate) mod command;
+mod command;
 
 mod mapping;
 mod preflight;
@@ -33,3 +38,13 @@ mod report;
 
 #[cfg(test)]
 mod fuzz;
+
+use cli::context::Context;
+use cli::output::failure::Failure;
+pub use command::Args;
+use futures::future::BoxFuture;
+
+/// Runs `dbfs import`.
+pub fn run(context: &Context, args: Args) -> BoxFuture<'_, Result<(), Failure>> {
+    Box::pin(command::run(context, args))
+}

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 
 use cli::context::Context;
 use cli::output::failure::Failure;
+use install::machine::local::LocalMachine;
 use serde_json::{Value, json};
 
-use crate::machine::local::LocalMachine;
 use crate::stopped::{Server, commit_rebuild, group_failure};
 
 /// Makes a working group from one stopped supernode or node, after the majority has lost its metadata.
@@ -23,7 +23,7 @@ Without --config, it recovers the supernodes and the cluster from this machine's
 Examples:
   sudo -u dbfs dbfs node recover
   dbfs node recover --config /etc/dbfs/config.yaml")]
-pub(crate) struct Args {
+pub struct Args {
     /// The configuration file of the survivor
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,

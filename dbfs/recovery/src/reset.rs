@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use chunkserver::RestoredNode;
 use cli::context::Context;
 use cli::output::failure::Failure;
+use role::config;
 use serde_json::json;
 
-use crate::stopped::{check_owner, node_failure};
-use crate::{config, role};
+use crate::stopped::node_failure;
 
 /// Lets a stopped node that lost its data_dir rejoin with the chunks on its disks.
 #[derive(Clone, Debug, clap::Args)]
@@ -19,7 +19,7 @@ nodes, and reconciles its disks with that metadata. The other nodes must be runn
 
 Example:
   dbfs node reset --keep-chunks --config /etc/dbfs/config.yaml")]
-pub(crate) struct Args {
+pub struct Args {
     /// The configuration file of the node
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
@@ -42,7 +42,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let (own, source) = (config.chunkserver, config.encryption);
     role::check_startup(own.validate(), &own.identity_dir, &own.data_dir)?;
     for directory in &own.store.directories {
-        check_owner(&directory.path)?;
+        role::check_owner(&directory.path)?;
     }
     let seams = role::seams(context, source.load(context).await?);
     let restored = chunkserver::restore(&own, &seams, args.dry_run).await;

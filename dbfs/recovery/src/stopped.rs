@@ -1,18 +1,15 @@
 //! Opens the data of a stopped server, for the commands that repair it on its own machine.
 
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
 use cli::context::Context;
-use cli::output::failure::{Exit, Failure};
+use cli::output::failure::Failure;
 use common::time::Clock;
 use consensus::Error as GroupError;
 use consensus::rebuild::{Rebuild, StoppedMember};
 use proto::error::ErrorCode;
-
-use crate::config::{self, Config};
-use crate::role;
+use role::config::{self, Config};
 
 /// The configuration of one supernode or node.
 pub(crate) struct Server {
@@ -64,13 +61,13 @@ impl Server {
         let opened = if self.group == proto::SUPERNODES {
             let own = &self.config.supernode;
             role::check_startup(own.validate(), &own.identity_dir, &own.data_dir)?;
-            check_owner(&own.data_dir)?;
+            role::check_owner(&own.data_dir)?;
             supernode::open_stopped(own, &seams)
         } else {
             let own = &self.config.chunkserver;
             role::check_startup(own.validate(), &own.identity_dir, &own.data_dir)?;
-            check_owner(&own.data_dir)?;
-            own.store.directories.iter().try_for_each(|disk| check_owner(&disk.path))?;
+            role::check_owner(&own.data_dir)?;
+            own.store.directories.iter().try_for_each(|disk| role::check_owner(&disk.path))?;
             chunkserver::open_stopped(own, &seams).await
         };
         opened.map_err(|error| node_failure(&error))
@@ -85,16 +82,6 @@ pub(crate) async fn commit_rebuild(rebuild: Rebuild, delegation_trust: Duration)
 
 pub(crate) fn group_failure(error: GroupError) -> Failure {
     node_failure(&chunkserver::Error::Group(error))
-}
-
-/// Fails if another user owns the directory, because the server would be unable to read the new files.
-pub(crate) fn check_owner(disk: &Path) -> Result<(), Failure> {
-    let (own, owner) = (rustix::process::geteuid().as_raw(), disk.metadata().map(|found| found.uid()));
-    if owner.is_ok_and(|owner| owner != own) {
-        let message = format!("another user owns {}, and would be unable to read the new files", disk.display());
-        return Err(Failure::new(Exit::Denied, ErrorCode::LocalFile, message).hint("run it as the user of the node"));
-    }
-    Ok(())
 }
 
 pub(crate) fn node_failure(error: &chunkserver::Error) -> Failure {

@@ -5,7 +5,7 @@ use proto::error::ErrorCode;
 use service::backup::stored::Error;
 use service::backup::writer::WriteError;
 
-pub(crate) fn to_failure(error: Error) -> Failure {
+pub fn to_failure(error: Error) -> Failure {
     match &error {
         Error::Io { path, source } => Failure::local("cannot use", path, source),
         Error::Damaged { .. } => Failure::of(ErrorCode::Corrupt, error.to_string())
@@ -14,7 +14,7 @@ pub(crate) fn to_failure(error: Error) -> Failure {
     }
 }
 
-pub(crate) fn write_failure(error: WriteError<client::Error>) -> Failure {
+pub fn write_failure(error: WriteError<client::Error>) -> Failure {
     match error {
         WriteError::Fetch(error) => error.into(),
         WriteError::Store(error) => to_failure(error),

@@ -13,13 +13,13 @@ use common::config::flatten;
 use proto::error::ErrorCode;
 use serde::{Deserialize, Serialize};
 
-use crate::encryption::source::KeySource;
+use crate::key_source::KeySource;
 
 /// `config.yaml` at the root of the repository.
-pub(crate) const DEFAULTS_TEXT: &str = include_str!("../../config.yaml");
+pub(crate) const DEFAULTS_TEXT: &str = include_str!("../../../config.yaml");
 
 /// Prints the commented default configuration, or with `--json` only the keys and values.
-pub(crate) fn print_defaults(context: &Context) -> Result<(), Failure> {
+pub fn print_defaults(context: &Context) -> Result<(), Failure> {
     if context.console.is_json() {
         return context.console.document(&Config::default());
     }
@@ -29,21 +29,21 @@ pub(crate) fn print_defaults(context: &Context) -> Result<(), Failure> {
 /// The whole file. Each process reads only its own sections.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct Config {
-    pub(crate) log: Log,
-    pub(crate) metrics: server::probes::Config,
-    pub(crate) network: Network,
-    pub(crate) encryption: KeySource,
-    pub(crate) supernode: supernode::Config,
-    pub(crate) chunkserver: chunkserver::Config,
-    pub(crate) gateway: gateway::Config,
+pub struct Config {
+    pub log: Log,
+    pub metrics: server::probes::Config,
+    pub network: Network,
+    pub encryption: KeySource,
+    pub supernode: supernode::Config,
+    pub chunkserver: chunkserver::Config,
+    pub gateway: gateway::Config,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct Log {
+pub struct Log {
     /// A level, or directives such as `info,dbfs_consensus=debug`.
-    pub(crate) filter: String,
+    pub filter: String,
 }
 
 impl Default for Log {
@@ -54,7 +54,7 @@ impl Default for Log {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct Network {
+pub struct Network {
     /// Empty for the usual one.
     congestion_control: String,
 }
@@ -80,7 +80,7 @@ impl Network {
 
 impl Config {
     /// Sets each empty `host` to this machine's host name.
-    pub(crate) fn set_default_host(&mut self) {
+    pub fn set_default_host(&mut self) {
         for named in [&mut self.supernode.host, &mut self.chunkserver.host, &mut self.gateway.host] {
             if named.is_empty() {
                 *named = host();
@@ -91,13 +91,13 @@ impl Config {
 
 /// This machine's host name, the default for `host`. The node name would be a wrong default, because two nodes on one
 /// machine must count as one failure domain.
-pub(crate) fn host() -> String {
+pub fn host() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
 /// Reads `file`, then `DBFS__SECTION__KEY` from `environment`, then `set` (`key=value`). Later values override
 /// earlier ones.
-pub(crate) fn load(file: &Path, environment: &Environment, set: &[String]) -> Result<Config, Failure> {
+pub fn load(file: &Path, environment: &Environment, set: &[String]) -> Result<Config, Failure> {
     let refuse = |error: common::config::Error| Failure::of(ErrorCode::Config, common::error::chain(&error));
     let config: Config = common::config::load(file).map_err(refuse)?;
     let secrets =
@@ -189,8 +189,8 @@ mod tests {
 
     #[test]
     fn every_documented_sso_setup_loads_and_restricts_logins() {
-        let recipes = include_str!("../../docs/sso-providers.md").split("\n## ").skip(1);
-        let sections: Vec<&str> = recipes.chain([include_str!("../../docs/sso.md")]).collect();
+        let recipes = include_str!("../../../docs/sso-providers.md").split("\n## ").skip(1);
+        let sections: Vec<&str> = recipes.chain([include_str!("../../../docs/sso.md")]).collect();
         assert!(sections.len() > 1, "the page has no recipes");
         for section in sections {
             let mut blocks = section.split("```").filter_map(|block| block.strip_prefix("yaml\n"));

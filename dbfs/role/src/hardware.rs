@@ -103,7 +103,7 @@ impl Hardware {
 }
 
 /// `KEY=VALUE` for each derived key of `role` that passes `filter`.
-pub(crate) fn assignments(config: &Config, role: ServerRole, filter: impl Fn(&str) -> bool) -> Vec<String> {
+pub fn assignments(config: &Config, role: ServerRole, filter: impl Fn(&str) -> bool) -> Vec<String> {
     let section = role.to_string();
     let values = common::config::flatten(config);
     let keys = RULES.into_iter().map(|(key, _)| key).filter(|&key| is_in_section(key, &section) && filter(key));
@@ -112,7 +112,7 @@ pub(crate) fn assignments(config: &Config, role: ServerRole, filter: impl Fn(&st
 
 /// The flag for one of `count` servers of `role` on a machine that runs all roles. The nodes share 50 % of the machine,
 /// and each other role 25 %. Equal shares would starve the gateway of a machine with many disks.
-pub(crate) fn share_flag(role: ServerRole, count: usize) -> String {
+pub fn share_flag(role: ServerRole, count: usize) -> String {
     let parts = if role == ServerRole::Chunkserver { 2 } else { 4 };
     format!("--hardware-divisor={}", parts * count.max(1))
 }

@@ -18,23 +18,23 @@ const EXIT_POLL_PERIOD: Duration = Duration::from_millis(10);
 /// The source of the master keys. If both fields are empty, encryption is off.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct KeySource {
-    pub(crate) key_file: PathBuf,
+pub struct KeySource {
+    pub key_file: PathBuf,
     /// A program and its arguments.
-    pub(crate) key_command: Vec<String>,
+    pub key_command: Vec<String>,
 }
 
 impl KeySource {
-    pub(crate) fn from_file(file: &Path) -> Self {
+    pub fn from_file(file: &Path) -> Self {
         Self { key_file: file.to_owned(), key_command: Vec::new() }
     }
 
-    pub(crate) fn is_set(&self) -> bool {
+    pub fn is_set(&self) -> bool {
         *self != Self::default()
     }
 
     /// Returns `None` if encryption is off.
-    pub(crate) async fn load(&self, context: &Context) -> Result<Option<MasterKeys>, Failure> {
+    pub async fn load(&self, context: &Context) -> Result<Option<MasterKeys>, Failure> {
         match (self.key_file.as_os_str().is_empty(), self.key_command.split_first()) {
             (true, None) => Ok(None),
             (false, None) => Ok(Some(MasterKeys::read_file(&self.key_file)?)),

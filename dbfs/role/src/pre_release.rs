@@ -1,33 +1,24 @@
-//! Handles data of the pre-release build 3a557ae. A server refuses this data and changes nothing.
+//! Recognizes data of the pre-release build 3a557ae. A server refuses this data and changes nothing.
 //!
 //! That build wrote supernode tables in format 2. It used format 1 for chunks (`chunkserver/store/src/offline.rs`),
-//! Raft state tables and cluster tables. Salvage converts a copy of the supernode tables with `pre_release.sql`, and
-//! replays the rest of the log with the current commands. The old `EmptyTrash` command has no effect during this
-//! replay, so the items that it deleted stay in the trash.
+//! Raft state tables and cluster tables. Only `dbfs salvage` reads them.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use chunkstore::offline::has_first_format;
 use cli::output::failure::Failure;
 use common::encryption::Cipher;
-use consensus::copied::StateCopy;
+use consensus::copied::{StateCopy, is_state_file};
 use proto::error::ErrorCode;
-use rusqlite::Connection;
 use serde_json::Value;
 
-use super::sources::{Scratch, is_state_file};
-
 /// The format of that build's Raft state tables.
-pub(super) const STATE_FORMAT: u32 = 1;
-
-pub(super) fn convert(tables: &mut Connection) -> rusqlite::Result<()> {
-    let tx = tables.transaction()?;
-    tx.execute_batch(include_str!("pre_release.sql"))?;
-    tx.commit()
-}
+pub const STATE_FORMAT: u32 = 1;
 
 /// Fails if the directory of `dbfs up` holds pre-release data.
-pub(crate) fn check_installation(home: &Path) -> Result<(), Failure> {
+pub fn check_installation(home: &Path) -> Result<(), Failure> {
     if entries(home)
         .any(|process| has_first_format(&process.join("data/chunks")) || is_pre_release(&process.join("data")))
     {
@@ -57,8 +48,8 @@ fn is_pre_release(data: &Path) -> bool {
 
 fn has_old_state(member: &Path) -> bool {
     let format = |state: &Path| {
-        let scratch = Scratch::new().ok()?;
-        StateCopy::open(state, &scratch.new_path(), &Cipher::NONE).ok().map(|copy| copy.position.format)
+        let scratch = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir().ok()?;
+        StateCopy::open(state, &scratch.path().join("state"), &Cipher::NONE).ok().map(|copy| copy.position.format)
     };
     // Only later builds write `key.pem`. Checking for it first avoids copying a database at every normal start.
     !member.join("key.pem").exists()

@@ -1,5 +1,5 @@
 //! `dbfs supernode`, `dbfs chunkserver` and `dbfs gateway`: run one role in the foreground, until SIGTERM, SIGINT or
-//! the closing of the lifeline, a pipe from the parent process (`signals.rs`).
+//! the closing of the lifeline, a pipe from the parent process (`lifeline.rs`).
 //!
 //! Invariant (P11): a role that cannot start reports the reason in one line with a code and a hint, changes nothing
 //! on disk, and exits with a code other than 0.
@@ -8,6 +8,7 @@ use std::convert::Infallible;
 use std::error::Error;
 use std::io::ErrorKind;
 use std::num::NonZeroU32;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use chunkstore::config::StoreConfig;
 use chunkstore::disk_identity::owner_at;
 use clap::builder::NonEmptyStringValueParser;
 use cli::context::Context;
+use cli::logs;
 use cli::output::failure::{Exit, Failure};
 use client::machines::ServerRole;
 use common::encryption::{self, MasterKeys};
@@ -32,19 +34,18 @@ use tokio::sync::watch;
 use crate::config::{self, Config};
 use crate::hardware::Hardware;
 use crate::rejoin::{self, Directories};
-use crate::salvage::pre_release;
-use crate::{logs, signals};
+use crate::{lifeline, pre_release, traces};
 
 /// Creating this file in a node's `data_dir` makes the node reload its list of disks. The node then deletes the file.
-pub(crate) const RELOAD_FILE: &str = "reload";
+pub const RELOAD_FILE: &str = "reload";
 /// How often a node checks for [`RELOAD_FILE`].
 const RELOAD_PERIOD: Duration = Duration::from_secs(2);
 
 /// Runs a role of the installation in the foreground.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Args {
+pub struct Args {
     #[command(flatten)]
-    pub(crate) server: ServerArgs,
+    pub server: ServerArgs,
     /// Create the group if all peers in `join` are running and belong to none. With =NAME, only if this process is NAME
     #[arg(long, value_name = "NAME", require_equals = true, value_parser = NonEmptyStringValueParser::new())]
     found: Option<Option<String>>,
@@ -58,13 +59,13 @@ pub(crate) struct Args {
 
 /// The options of every role.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct ServerArgs {
+pub struct ServerArgs {
     /// The configuration file
     #[arg(long, value_name = "FILE")]
-    pub(crate) config: PathBuf,
+    pub config: PathBuf,
     /// Override a configuration key, for example log.filter=debug (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
-    pub(crate) set: Vec<String>,
+    pub set: Vec<String>,
     /// Derive the default limits from 1/N of the cores and the memory, if servers share a machine
     #[arg(long, value_name = "N", default_value = "1")]
     hardware_divisor: NonZeroU32,
@@ -78,7 +79,7 @@ pub(crate) struct ServerArgs {
 
 impl Args {
     /// Whether `--found` applies to the process `name`.
-    pub(crate) fn should_found_group(&self, name: &str) -> bool {
+    pub fn should_found_group(&self, name: &str) -> bool {
         self.found.as_ref().is_some_and(|wanted| wanted.as_ref().is_none_or(|wanted| wanted == name))
     }
 }
@@ -146,7 +147,7 @@ async fn start_monitoring(
 }
 
 /// The dependencies that this process provides to a server.
-pub(crate) fn seams(context: &Context, keys: Option<MasterKeys>) -> supernode::Seams {
+pub fn seams(context: &Context, keys: Option<MasterKeys>) -> supernode::Seams {
     supernode::Seams {
         clock: context.seams.clock.clone(),
         random: context.seams.random.clone(),
@@ -265,7 +266,7 @@ fn prepare(
     let loaded = config::load(&args.config, &context.environment, &args.set);
     let mut config = loaded.or_else(|failure| pre_release::check_config(&args.config).and(Err(failure)))?;
     let owner = owner(&config);
-    let exporter = logs::exporter(context, &owner)?;
+    let exporter = traces::exporter(context, &owner)?;
     logs::start(context, &config.log.filter, exporter).map_err(|error| {
         Failure::of(ErrorCode::Config, format!("log.filter is not a valid filter: {error}"))
             .hint("use for example info, or info,dbfs_consensus=debug")
@@ -279,22 +280,28 @@ fn prepare(
         task::spawn(logs::rotate_periodically(log, context.seams.clock.clone()));
     }
     if args.lifeline {
-        signals::exit_with_parent(&context.shutdown, &context.seams.clock);
+        lifeline::exit_with_parent(&context.shutdown, &context.seams.clock);
     }
     config.set_default_host();
     Ok((config, owner))
 }
 
 /// Validates the role's configuration and identity, and checks that other users cannot read its keys.
-pub(crate) fn check_startup(
-    valid: Result<(), impl Error + 'static>,
-    identity: &Path,
-    data: &Path,
-) -> Result<(), Failure> {
+pub fn check_startup(valid: Result<(), impl Error + 'static>, identity: &Path, data: &Path) -> Result<(), Failure> {
     pre_release::check_data_dir(data)?;
     valid.map_err(|error| Failure::of(ErrorCode::Config, chain(&error)))?;
     check_identity(identity)?;
     Ok(check_private_files(data)?)
+}
+
+/// Fails if another user owns the directory, because the server would be unable to read the new files.
+pub fn check_owner(disk: &Path) -> Result<(), Failure> {
+    let (own, owner) = (rustix::process::geteuid().as_raw(), disk.metadata().map(|found| found.uid()));
+    if owner.is_ok_and(|owner| owner != own) {
+        let message = format!("another user owns {}, and would be unable to read the new files", disk.display());
+        return Err(Failure::new(Exit::Denied, ErrorCode::LocalFile, message).hint("run it as the user of the node"));
+    }
+    Ok(())
 }
 
 fn check_identity(directory: &Path) -> Result<(), Failure> {
@@ -306,7 +313,7 @@ fn check_identity(directory: &Path) -> Result<(), Failure> {
 
 /// Maps a role's error to a failure with a hint. The error kind alone says little about the fix, so the most common
 /// causes are recognized by their OS error.
-pub(crate) fn role_failure(role: &str, kind: Kind, error: &(dyn Error + 'static)) -> Failure {
+pub fn role_failure(role: &str, kind: Kind, error: &(dyn Error + 'static)) -> Failure {
     let causes = || std::iter::successors(Some(error), |&error| error.source());
     if let Some(error) = causes().find_map(|error| error.downcast_ref::<encryption::Error>()) {
         return error.clone().into();

@@ -26,6 +26,12 @@ use crate::timeline::Timeline;
 /// The term and the index of a log entry. A greater value is more recent.
 pub type EntryId = (u64, u64);
 
+/// Whether `path` has the name of a state machine's file.
+pub fn is_state_file(path: &Path) -> bool {
+    let generation = path.file_name().and_then(|name| name.to_str()?.strip_prefix("state-")?.strip_suffix(".db"));
+    generation.is_some_and(|number| number.parse::<u64>().is_ok())
+}
+
 /// Reads the group's label and id from the identity file in `directory`, if that file is intact.
 pub fn group_of(directory: &Path) -> Option<(String, ClusterId)> {
     let identity = read_identity(directory).ok()?;

@@ -12,6 +12,7 @@ use client::Client;
 use client::names::{Login, NewUser, Role};
 use common::time::Clock;
 use proto::error::ErrorCode;
+use server::seams::Seams;
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -90,7 +91,7 @@ pub(super) async fn maintain(
     context: &Context,
     credentials: &Credentials,
     session: &watch::Sender<Session>,
-    seams: &supernode::Seams,
+    seams: &Seams,
 ) -> Infallible {
     loop {
         let Err(failure) = renew_until_failure(context, credentials, session, seams).await;
@@ -105,7 +106,7 @@ async fn renew_until_failure(
     context: &Context,
     credentials: &Credentials,
     session: &watch::Sender<Session>,
-    seams: &supernode::Seams,
+    seams: &Seams,
 ) -> Result<Infallible, Failure> {
     let client = context.connect(&context.target(None)?, None).await?;
     loop {

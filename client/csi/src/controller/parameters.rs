@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 
-use ::csi::v1::CapacityRange;
 use client::buckets::BucketConfig;
 use common::units::ByteCount;
 use tonic::Status;
+
+use crate::v1::CapacityRange;
 
 /// The options of `dbfs bucket create` that a StorageClass may set.
 const SETTINGS: [&str; 16] = [

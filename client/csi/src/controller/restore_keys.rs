@@ -8,6 +8,7 @@ use serde_json::json;
 use super::login::Credentials;
 use super::volume::{KEY_NAME, Volume};
 use super::volume_id::VolumeId;
+use crate::identity::{DEFAULT_NAME, parse_driver_name};
 
 /// Creates the missing access keys of dynamic volumes, after a revocation or a change of the key seed
 ///
@@ -21,7 +22,7 @@ pub(crate) struct Args {
     #[arg(long)]
     revoke_old: bool,
     /// The name of the driver that created the volumes
-    #[arg(long, value_name = "NAME", default_value = ::csi::DEFAULT_NAME, value_parser = ::csi::parse_driver_name)]
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_NAME, value_parser = parse_driver_name)]
     driver_name: String,
     /// Print what would be done
     #[arg(short = 'n', long)]
@@ -50,7 +51,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let mut created = 0;
     let mut revoked = 0;
     for id in &ids {
-        let current = ::csi::volume::derive_key(&credentials.seed, id.as_str()).id;
+        let current = crate::volume::derive_key(&credentials.seed, id.as_str()).id;
         let keys = client.list_keys(Some(id.as_str())).await?;
         if keys.iter().all(|key| key.id != current) {
             created += 1;

@@ -81,7 +81,7 @@ impl Volume {
 
     /// Changes nothing if the key exists.
     pub(super) async fn create_key(&self, seed: &str) -> Result<(), client::Error> {
-        let derived = ::csi::volume::derive_key(seed, self.id.as_str());
+        let derived = crate::volume::derive_key(seed, self.id.as_str());
         let mut key = NewKey::new(self.id.path(), Rights::ALL.without(Rights::MANAGE));
         key.user = Some(self.id.to_string());
         key.name = KEY_NAME.to_owned();

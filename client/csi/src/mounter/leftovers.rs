@@ -2,17 +2,16 @@
 
 use std::path::Path;
 
-use ::mount::{CACHE_DIRECTORY, RECOVERY_DIRECTORY};
+use cli::process::is_locked;
+use mount::{CACHE_DIRECTORY, RECOVERY_DIRECTORY};
+use mount_command::state::RECORD;
 use walkdir::{DirEntry, WalkDir};
-
-use crate::local::process::is_locked;
-use crate::mount::state::RECORD;
 
 /// Keeps each call short.
 const ENTRIES_MAX: usize = 1000;
 
 /// Stops counting at [`ENTRIES_MAX`].
-pub(in crate::csi) fn count_unsaved_files(state_directory: &Path) -> usize {
+pub(crate) fn count_unsaved_files(state_directory: &Path) -> usize {
     let entries = walk(&state_directory.join(RECOVERY_DIRECTORY));
     entries.filter(|entry| !entry.file_type().is_dir()).take(ENTRIES_MAX).count()
 }

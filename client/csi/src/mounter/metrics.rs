@@ -3,17 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use mount_command::supervised::Heartbeat;
 use prometheus::core::Desc;
 use prometheus::proto::MetricFamily;
 use prometheus::{IntCounter, IntGauge, Registry};
 use server::metrics::{Collector, Description, Metric, MetricTable, PrometheusError, ReadCounter, Reading};
 use tokio::sync::watch;
 
-use crate::mount::supervised::Heartbeat;
-
 server::metrics! {
     /// Kubernetes volumes. The mounter also serves the metrics of each mount, with the label `volume`
-    pub(crate) struct Metrics {
+    pub struct Metrics {
         /// Volumes that are staged on this host, or still store their last changes.
         volumes: IntGauge = "dbfs_csi_volumes",
         /// Staged volumes whose mount process has ended, and has not been replaced yet.
@@ -29,7 +28,7 @@ server::metrics! {
 pub(super) type Heartbeats = BTreeMap<String, Arc<Heartbeat>>;
 
 pub(super) fn register(registry: &Registry, mounts: &watch::Receiver<Heartbeats>) -> Result<Metrics, PrometheusError> {
-    for row in crate::mount::metrics::Metrics::ROWS {
+    for row in mount_command::metrics::Metrics::ROWS {
         let create = if row.kind == ReadCounter::KIND { PerVolume::<true>::create } else { PerVolume::<false>::create };
         registry.register(create(row, mounts.clone())?)?;
     }

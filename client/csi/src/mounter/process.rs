@@ -1,4 +1,4 @@
-//! Starts a `dbfs mount` process, and follows its output. `mount/supervised.rs` is the other end.
+//! Starts a `dbfs mount` process, and follows its output. [`mount_command::supervised`] is the other end.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::process::CommandExt;
@@ -7,13 +7,13 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use cli::process::own_program;
+use mount_command::supervised::Heartbeat;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::watch;
 
-use crate::csi::state::StagedVolume;
-use crate::csi::status::MountFailure;
-use crate::local::launch::own_program;
-use crate::mount::supervised::Heartbeat;
+use crate::state::StagedVolume;
+use crate::status::MountFailure;
 
 /// The settings that all mounts of this host share.
 pub(super) struct Launcher {

@@ -12,6 +12,7 @@ use cli::context::Context;
 use cli::output::failure::Failure;
 use common::shutdown::Shutdown;
 use proto::error::ErrorCode;
+use server::seams::Seams;
 use tokio::net::UnixStream;
 use tokio::sync::watch;
 
@@ -19,8 +20,8 @@ use super::leftovers;
 use super::metrics::{self, Heartbeats, Metrics};
 use super::process::Launcher;
 use super::volume::{Demand, Volume};
-use crate::csi::state::{StateDirectory, VolumeName};
-use crate::csi::status::{self, Answer, EXCHANGE_TIMEOUT, Question};
+use crate::state::{StateDirectory, VolumeName};
+use crate::status::{self, Answer, EXCHANGE_TIMEOUT, Question};
 
 const TICK: Duration = Duration::from_secs(1);
 
@@ -36,12 +37,7 @@ struct Mounter {
 }
 
 /// Runs until a signal has arrived and all mount processes have exited.
-pub(in crate::csi) async fn run(
-    context: &Context,
-    state_directory: &Path,
-    host: String,
-    seams: &supernode::Seams,
-) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, state_directory: &Path, host: String, seams: &Seams) -> Result<(), Failure> {
     let endpoints = context.options.endpoints.join(",");
     let ca = context.options.ca.clone().filter(|_| !endpoints.is_empty());
     let ca =
@@ -49,7 +45,7 @@ pub(in crate::csi) async fn run(
     let state = StateDirectory::create(state_directory)?;
     let _lock = lock(state_directory)?;
     let cannot_listen = |error| Failure::local("cannot listen on", &state.socket(), &error);
-    let socket = ::csi::socket::listen(&state.socket()).map_err(cannot_listen)?;
+    let socket = crate::socket::listen(&state.socket()).map_err(cannot_listen)?;
     let listener = socket.to_async().map_err(cannot_listen)?;
     let heartbeats = watch::Sender::default();
     let metrics = metrics::register(&seams.metrics, &heartbeats.subscribe())

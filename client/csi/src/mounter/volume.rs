@@ -11,11 +11,12 @@ use std::sync::Arc;
 
 use rustix::process::Signal;
 
+use mount_command::supervised::Heartbeat;
+use mount_command::system;
+
 use super::process::MountProcess;
-use crate::csi::state::{MountSettings, StagedVolume};
-use crate::csi::status::{MountFailure, MountStatus};
-use crate::mount::supervised::Heartbeat;
-use crate::mount::system;
+use crate::state::{MountSettings, StagedVolume};
+use crate::status::{MountFailure, MountStatus};
 
 /// A kubelet that restarts at the wrong moment never unstages a volume. Its mount could hold a lease forever.
 const UNUSED_TICKS_MAX: u64 = 300;

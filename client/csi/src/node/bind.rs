@@ -12,7 +12,7 @@ use std::path::Path;
 
 use rustix::fs::{AtFlags, StatxFlags, statx};
 
-use crate::csi::state::Access;
+use crate::state::Access;
 
 /// A copy of a mount that is not in the directory tree yet.
 pub(super) struct DetachedMount(OwnedFd);

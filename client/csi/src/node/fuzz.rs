@@ -1,12 +1,12 @@
 //! The fuzz target of the kubelet's arguments.
 
-use ::csi::v1::volume_capability::access_mode::Mode;
-use ::csi::v1::volume_capability::{AccessMode, AccessType, MountVolume};
-use ::csi::v1::{NodeStageVolumeRequest, VolumeCapability};
 use dbfs_tests::fuzz::{Target, run};
 use prost::Message;
 
 use super::requests::to_staged_volume;
+use crate::v1::volume_capability::access_mode::Mode;
+use crate::v1::volume_capability::{AccessMode, AccessType, MountVolume};
+use crate::v1::{NodeStageVolumeRequest, VolumeCapability};
 
 /// No accepted path may look like a flag or name a profile.
 fn stages(bytes: &[u8]) -> bool {

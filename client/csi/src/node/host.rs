@@ -12,12 +12,13 @@ use std::path::Path;
 
 use tonic::Status;
 
+use mount_command::system::detach_all;
+use mount_command::table::Table;
+
 use super::bind::DetachedMount;
 use super::requests::Publication;
-use crate::csi::state::{Access, StagedVolume, StateDirectory, VolumeName, ignore_missing};
-use crate::csi::status::Answer;
-use crate::mount::system::detach_all;
-use crate::mount::table::Table;
+use crate::state::{Access, StagedVolume, StateDirectory, VolumeName, ignore_missing};
+use crate::status::Answer;
 
 pub(super) struct Host {
     pub(super) state: StateDirectory,

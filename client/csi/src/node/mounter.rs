@@ -8,8 +8,8 @@ use cli::output::failure::Exit;
 use common::time::Clock;
 use tonic::{Code, Status};
 
-use crate::csi::state::VolumeName;
-use crate::csi::status::{self, Answer, MountFailure, MountStatus, Question};
+use crate::state::VolumeName;
+use crate::status::{self, Answer, MountFailure, MountStatus, Question};
 
 const POLL: Duration = Duration::from_millis(100);
 const MOUNT_WAIT: Duration = Duration::from_secs(90);

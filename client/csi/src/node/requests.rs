@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Component, Path, PathBuf};
 
-use ::csi::v1::volume_capability::access_mode::Mode;
-use ::csi::v1::{NodePublishVolumeRequest, NodeStageVolumeRequest};
-use ::csi::volume::{KEY_SEED, Key, PATH, derive_key, mount_flags};
 use common::path::RemotePath;
+use mount_command::table;
 use tonic::Status;
 
-use crate::csi::state::{Access, MountSettings, StagedVolume, VolumeName};
-use crate::mount::table;
+use crate::state::{Access, MountSettings, StagedVolume, VolumeName};
+use crate::v1::volume_capability::access_mode::Mode;
+use crate::v1::{NodePublishVolumeRequest, NodeStageVolumeRequest};
+use crate::volume::{KEY_SEED, Key, PATH, derive_key, mount_flags};
 
 const KEY_ID: &str = "DBFS_ACCESS_KEY_ID";
 const KEY_SECRET: &str = "DBFS_SECRET_ACCESS_KEY";

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::csi::v1;
-use ::csi::v1::node_service_capability::{Rpc, Type, rpc};
-use ::mount::RECOVERY_DIRECTORY;
 use common::time::Clock;
+use mount::RECOVERY_DIRECTORY;
+use mount_command::system::detach_all;
 use parking_lot::Mutex;
 use tonic::{Code, Request, Response, Status};
 
@@ -14,9 +13,10 @@ use super::host::{Host, cannot, exists};
 use super::mounter::{Flush, MounterClient};
 use super::requests::{check_text, to_local_path, to_name, to_publication, to_staged_volume};
 use super::usage;
-use crate::csi::mounter::leftovers::count_unsaved_files;
-use crate::csi::state::{StateDirectory, VolumeName};
-use crate::mount::system::detach_all;
+use crate::mounter::leftovers::count_unsaved_files;
+use crate::state::{StateDirectory, VolumeName};
+use crate::v1;
+use crate::v1::node_service_capability::{Rpc, Type, rpc};
 
 const REPAIR_PERIOD: Duration = Duration::from_secs(1);
 const CAPABILITIES: [rpc::Type; 4] = [
@@ -28,7 +28,7 @@ const CAPABILITIES: [rpc::Type; 4] = [
 
 type Reply<T> = Result<Response<T>, Status>;
 
-pub(in crate::csi) struct NodeService {
+pub(crate) struct NodeService {
     node_name: String,
     /// Guards the records and the mounts at their targets.
     host: Mutex<Host>,
@@ -37,12 +37,12 @@ pub(in crate::csi) struct NodeService {
 }
 
 impl NodeService {
-    pub(in crate::csi) fn new(node_name: String, state: StateDirectory, clock: Clock) -> Self {
+    pub(crate) fn new(node_name: String, state: StateDirectory, clock: Clock) -> Self {
         let mounter = MounterClient { socket: state.socket(), clock: clock.clone() };
         Self { node_name, host: Mutex::new(Host { state }), mounter, clock }
     }
 
-    pub(in crate::csi) async fn repair_periodically(self: Arc<Self>) {
+    pub(crate) async fn repair_periodically(self: Arc<Self>) {
         loop {
             let mounts = self.mounter.list().await.unwrap_or_default();
             if !mounts.is_empty()

@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ::csi::v1::VolumeUsage;
-use ::csi::v1::volume_usage::Unit;
 use common::time::Clock;
+
+use crate::v1::VolumeUsage;
+use crate::v1::volume_usage::Unit;
 
 const MEASURE_WAIT: Duration = Duration::from_secs(10);
 

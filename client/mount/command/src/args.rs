@@ -9,7 +9,7 @@ use common::units::{ByteCount, ParseSpanError, Span};
 /// Runs until `dbfs unmount DIR`, SIGTERM or Ctrl-C. By default, several machines can mount and change the same
 /// directory: a file is stored when `close` or `fsync` returns, and the next `open` on any machine sees it.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Args {
+pub struct Args {
     /// The remote directory. One in a snapshot, as in /BUCKET@NAME, is mounted read-only
     #[arg(value_name = "PATH")]
     pub(super) path: String,

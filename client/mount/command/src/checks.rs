@@ -52,7 +52,7 @@ pub(super) async fn prepare_mount_point(context: &Context, given: &Path) -> Resu
 }
 
 /// Fails if this user cannot mount a FUSE file system on this machine.
-pub(crate) fn check_fuse(allow_other: bool) -> Result<(), Failure> {
+pub fn check_fuse(allow_other: bool) -> Result<(), Failure> {
     let refuse = |message: String, hint: &str| Err(Failure::of(ErrorCode::Mount, message).hint(hint));
     if let Err(error) = std::fs::File::options().read(true).write(true).open(DEVICE) {
         let hint = match error.kind() {

@@ -12,21 +12,21 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 
 use cli::options::Environment;
+use cli::process::own_program;
 
 use super::args::Args;
 use super::{state, system};
-use crate::local::launch::own_program;
 
 /// Set in the environment of the child.
 const CHILD: &str = "_DBFS_DETACHED";
 
 /// Whether this process only starts the mount process.
-pub(crate) fn is_parent(args: &Args, environment: &Environment) -> bool {
+pub fn is_parent(args: &Args, environment: &Environment) -> bool {
     args.detach && environment.get(CHILD).is_none()
 }
 
 /// Starts the child with `arguments`. Returns success when its mount works, or else its exit status.
-pub(crate) fn start_child(arguments: &[OsString]) -> io::Result<ExitCode> {
+pub fn start_child(arguments: &[OsString]) -> io::Result<ExitCode> {
     let (mut ready, writer) = io::pipe()?;
     system::withhold_descriptors();
     let arguments = arguments.iter().skip(1);

@@ -32,7 +32,7 @@ const IGNORED: &str = "defaults auto noauto nofail _netdev user users nouser own
 
 /// What the process was started for.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Call {
+pub enum Call {
     /// Run this `dbfs` command line.
     Run(Vec<OsString>),
     /// `mount -f`: do nothing.
@@ -40,7 +40,7 @@ pub(crate) enum Call {
 }
 
 /// Translates the call of a mount helper, and leaves any other command line unchanged. The error is a usage message.
-pub(crate) fn translate(arguments: Vec<OsString>) -> Result<Call, String> {
+pub fn translate(arguments: Vec<OsString>) -> Result<Call, String> {
     let name = arguments.first().and_then(|program| Path::new(program).file_name()).unwrap_or_default();
     let is_helper = name == "mount.dbfs" || name == "mount.fuse.dbfs";
     let is_from_fuse = matches!(arguments.as_slice(), [_, path, _, option, _]

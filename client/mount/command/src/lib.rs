@@ -1,21 +1,45 @@
 //! `dbfs mount` and `dbfs unmount`: the process around the crate `mount`.
 //!
-//! `serve.rs` is the life of a mount process, and `unmount.rs` ends one from outside. They meet in the record of
-//! `state.rs`. `fstab.rs` turns a call from mount(8) into a `dbfs mount` command line.
+//! **Owns**: the mount point, the state directory, the process's metrics, and its start in the background or by
+//! mount(8).
+//!
+//! **Never knows**: how a system call is answered.
+//!
+//! Read `serve.rs` first, which is the life of a mount process. [`unmount`] ends one from outside, and they meet in the
+//! record of [`state`]. [`fstab`] turns a call from mount(8) into a `dbfs mount` command line.
 
-pub(crate) mod args;
-pub(crate) mod serve;
-pub(crate) mod unmount;
+pub mod args;
+mod serve;
+pub mod unmount;
 
-pub(crate) mod checks;
-pub(crate) mod detach;
-pub(crate) mod fstab;
-pub(crate) mod metrics;
+pub mod checks;
+pub mod detach;
+pub mod fstab;
+pub mod metrics;
 mod outcome;
-pub(crate) mod state;
-pub(crate) mod supervised;
-pub(crate) mod system;
-pub(crate) mod table;
+pub mod state;
+pub mod supervised;
+pub mod system;
+pub mod table;
 
 #[cfg(test)]
 mod fuzz;
+
+use cli::context::Context;
+use cli::output::failure::Failure;
+use common::shutdown::Shutdown;
+use futures::future::BoxFuture;
+
+/// Runs `dbfs mount`. `hurry` is triggered by the second signal.
+pub fn run_mount<'a>(
+    context: &'a Context,
+    args: args::Args,
+    hurry: &'a Shutdown,
+) -> BoxFuture<'a, Result<(), Failure>> {
+    Box::pin(serve::run(context, args, hurry))
+}
+
+/// Runs `dbfs unmount`.
+pub fn run_unmount(context: &Context, args: unmount::Args) -> BoxFuture<'_, Result<(), Failure>> {
+    Box::pin(unmount::run(context, args))
+}

@@ -1,19 +1,19 @@
 //! The metrics of a mount process.
 
-use ::mount::Filesystem;
 use cli::context::Context;
 use cli::output::failure::Failure;
 use common::error::chain;
 use common::shutdown::Shutdown;
+use mount::Filesystem;
 use proto::error::ErrorCode;
 use server::metrics::{MetricTable, PrometheusError, ReadCounter, ReadGauge};
 use server::probes;
-
-use crate::role;
+use server::readiness::Readiness;
+use server::seams::Seams;
 
 server::metrics! {
     /// Mounts
-    pub(crate) struct Metrics {
+    pub struct Metrics {
         /// Calls from the kernel.
         calls: ReadCounter = "dbfs_mount_calls_total",
         /// Calls that failed with `EIO` because the servers did not answer in time.
@@ -72,15 +72,20 @@ server::metrics! {
 }
 
 /// Serves the metrics and probes of the result at `address`, until the process exits.
-pub(crate) async fn serve(
-    context: &Context,
-    address: Option<String>,
-    node: String,
-) -> Result<supernode::Seams, Failure> {
-    let seams = role::seams(context, None);
+pub async fn serve(context: &Context, address: Option<String>, node: String) -> Result<Seams, Failure> {
+    let seams = Seams {
+        clock: context.seams.clock.clone(),
+        random: context.seams.random.clone(),
+        network: context.seams.network.clone(),
+        shutdown: context.shutdown.clone(),
+        metrics: prometheus::Registry::new(),
+        readiness: Readiness::default(),
+        reload: context.reload.clone(),
+        keys: None,
+    };
     let config = probes::Config { listen: address.unwrap_or_default(), ..probes::Config::default() };
     let owner = probes::Owner { cluster: "mounts".to_owned(), node };
-    probes::serve(&config, &owner, &supernode::Seams { shutdown: Shutdown::new(), ..seams.clone() })
+    probes::serve(&config, &owner, &Seams { shutdown: Shutdown::new(), ..seams.clone() })
         .await
         .map_err(|error| Failure::of(ErrorCode::Address, chain(&error)).hint("give --metrics a free host:port"))?;
     Ok(seams)

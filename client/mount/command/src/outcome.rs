@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use ::mount::Report;
 use cli::output::failure::Failure;
 use common::human::count;
+use mount::Report;
 use proto::error::ErrorCode;
 
 /// Fails unless everything that the mount at `directory` accepted is stored.

@@ -6,24 +6,25 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ::mount::{Filesystem, Options, Owner, OwnerOverride, Report, Session};
 use cli::commands::lease;
 use cli::connection::Connection;
 use cli::context::Context;
+use cli::logs;
 use cli::output::failure::Failure;
+use cli::process::Identity;
 use cli::{Remote, run_interruptible};
 use common::shutdown::Shutdown;
 use common::task;
+use mount::{Filesystem, Options, Owner, OwnerOverride, Report, Session};
 use proto::mounts::v1::{RegisterRequest, Step};
 use serde_json::json;
+use server::seams::Seams;
 
 use super::args::Args;
 use super::checks::{self, cannot};
 use super::detach::Streams;
 use super::state::{self, Record, RecordFile};
 use super::{metrics, outcome, supervised, system, table};
-use crate::local::process::Identity;
-use crate::logs;
 
 /// After a signal, how long programs that still use the mount may take to close their files.
 const BUSY_WAIT: Duration = Duration::from_secs(3);
@@ -175,7 +176,7 @@ fn announce(context: &Context, options: &Options, id: u64, state_directory: &Pat
 }
 
 impl Mount {
-    fn start_session(&mut self, seams: &supernode::Seams) -> Result<Session, Failure> {
+    fn start_session(&mut self, seams: &Seams) -> Result<Session, Failure> {
         let fail = |reason: String| cannot("mount at", &self.directory, reason.trim());
         metrics::register(&seams.metrics, self.filesystem.clone()).map_err(|error| fail(error.to_string()))?;
         let session = Session::start(&self.filesystem).map_err(|error| {

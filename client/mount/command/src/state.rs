@@ -11,20 +11,20 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ::mount::Report;
 use cli::context::Context;
 use cli::options::Environment;
 use cli::output::failure::Failure;
+use cli::process::Identity;
 use common::disk::create_directories;
+use mount::Report;
 use proto::error::ErrorCode;
 use serde::{Deserialize, Serialize};
 
 use super::checks::cannot;
 use super::system;
 use super::table::Entry;
-use crate::local::process::Identity;
 
-pub(crate) const RECORD: &str = "dbfs-mount.json";
+pub const RECORD: &str = "dbfs-mount.json";
 const RECORD_BYTES_MAX: u64 = 64 << 10;
 /// The parent of root's state directories if there is no home directory, as at boot.
 const SYSTEM_DIRECTORY: &str = "/var/lib/dbfs-mounts";

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::time::Duration;
 
-use ::mount::Filesystem;
 use cli::context::Context;
 use common::task;
+use mount::Filesystem;
 use prometheus::Registry;
 use prometheus::proto::{MetricFamily, MetricType};
 use serde::{Deserialize, Serialize};
@@ -18,15 +18,15 @@ use tokio::sync::watch;
 const HEARTBEAT_PERIOD: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Heartbeat {
+pub struct Heartbeat {
     /// As in the mount table.
-    pub(crate) device: String,
+    pub device: String,
     /// How many of the requests on stdin have ended.
-    pub(crate) flushes: u64,
-    pub(crate) uploaded_bytes: u64,
-    pub(crate) has_failed: bool,
+    pub flushes: u64,
+    pub uploaded_bytes: u64,
+    pub has_failed: bool,
     /// The value of each metric, by name.
-    pub(crate) metrics: BTreeMap<String, f64>,
+    pub metrics: BTreeMap<String, f64>,
 }
 
 /// Serves the mounter until the process exits.

@@ -53,7 +53,7 @@ pub(super) fn unmount(directory: &Path, if_busy: IfBusy) -> io::Result<()> {
 }
 
 /// Removes all DBFS mounts from `directory`, whether they are busy, hung or dead.
-pub(crate) fn detach_all(directory: &Path) -> io::Result<()> {
+pub fn detach_all(directory: &Path) -> io::Result<()> {
     while Table::read()?.find(directory).is_some_and(Entry::is_dbfs) {
         unmount(directory, IfBusy::Detach)?;
     }

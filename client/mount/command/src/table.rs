@@ -13,32 +13,32 @@ const LINKS_MAX: usize = 40;
 
 /// A line of the mount table. See proc_pid_mountinfo(5).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Entry {
+pub struct Entry {
     /// `MAJOR:MINOR`, which identifies the file system while it is in use.
-    pub(crate) device: String,
+    pub device: String,
     pub(super) directory: PathBuf,
     pub(super) kind: String,
-    pub(crate) source: String,
+    pub source: String,
     /// The user who mounted a FUSE file system.
     pub(super) owner: Option<u32>,
 }
 
 impl Entry {
-    pub(crate) fn is_dbfs(&self) -> bool {
+    pub fn is_dbfs(&self) -> bool {
         self.kind == "fuse.dbfs"
     }
 }
 
 /// The mount table at one moment.
-pub(crate) struct Table(Vec<Entry>);
+pub struct Table(Vec<Entry>);
 
 impl Table {
-    pub(crate) fn read() -> io::Result<Self> {
+    pub fn read() -> io::Result<Self> {
         Ok(Self(std::fs::read(TABLE)?.split(|byte| *byte == b'\n').filter_map(parse).collect()))
     }
 
     /// The topmost mount at `directory`, which is a result of [`resolve`].
-    pub(crate) fn find(&self, directory: &Path) -> Option<&Entry> {
+    pub fn find(&self, directory: &Path) -> Option<&Entry> {
         self.0.iter().rfind(|entry| entry.directory == directory)
     }
 }
@@ -78,7 +78,7 @@ fn unescape(mut field: &[u8]) -> Vec<u8> {
 
 /// The path of `directory` as the mount table spells it. Unlike `canonicalize`, never looks inside the last component,
 /// which need not exist.
-pub(crate) fn resolve(directory: &Path) -> io::Result<PathBuf> {
+pub fn resolve(directory: &Path) -> io::Result<PathBuf> {
     let mut path = std::path::absolute(directory)?;
     for _ in 0..LINKS_MAX {
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return path.canonicalize() };

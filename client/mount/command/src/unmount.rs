@@ -4,11 +4,11 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ::mount::Report;
 use cli::context::Context;
 use cli::output::failure::Failure;
 use common::task;
 use common::time::Clock;
+use mount::Report;
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -29,7 +29,7 @@ const UNKNOWN: &str = "its process was not found, so it is unknown whether all c
 ///
 /// Needs no login. Fails if a program still uses the directory, or if changes could not be stored.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Args {
+pub struct Args {
     /// The mount point
     #[arg(value_name = "DIR")]
     directory: PathBuf,
@@ -81,7 +81,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 }
 
 /// Removes the DBFS mount at `directory`, if there is one, and kills its process. Its unsent changes are lost.
-pub(crate) async fn discard(directory: &Path, clock: &Clock) -> Result<(), Failure> {
+pub async fn discard(directory: &Path, clock: &Clock) -> Result<(), Failure> {
     let fail = |error| cannot("unmount", directory, error);
     let directory = table::resolve(directory).map_err(fail)?;
     let Some(entry) = table::find(&directory)?.filter(table::Entry::is_dbfs) else { return Ok(()) };

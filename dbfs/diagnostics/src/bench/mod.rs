@@ -39,7 +39,7 @@ Examples:
 
 Results depend on other load. A local installation shares its disk and CPU with the client."
 )]
-pub(crate) struct Args {
+pub struct Args {
     /// Upload and download large files
     #[arg(long)]
     large: bool,

@@ -15,12 +15,12 @@ use cli::output::failure::Failure;
 use cli::output::human;
 use common::error::chain;
 use common::units::ByteCount;
+use install::local::layout::{Plan, installation_dir};
+use role::config::{self, Config};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::config::{self, Config};
 use crate::doctor;
-use crate::local::layout::{Plan, installation_dir};
 use archive::{Archive, Contents, IncludedFile, MissingFile};
 use redact::Redactor;
 
@@ -31,7 +31,7 @@ const LOG_BYTES_MAX: u64 = 1 << 20;
 
 /// Collects diagnostics for a bug report.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Args {
+pub struct Args {
     #[command(subcommand)]
     command: Command,
 }

@@ -8,16 +8,15 @@ use cli::context::Context;
 use cli::options::Environment;
 use cli::output::console::Colour;
 use cli::output::failure::{Exit, Failure};
+use cli::process::own_program;
 use client::Client;
 use common::units::{ByteCount, Span};
+use install::local::launch::LocalProcesses;
+use install::local::layout::{Durability, InstallationDir, Plan, Size};
+use install::local::{process, provision, up};
 use proto::error::ErrorCode;
 use serde_json::json;
 use tempfile::TempDir;
-
-use crate::local::launch::{LocalProcesses, own_program};
-use crate::local::layout::{Durability, InstallationDir, Plan, Size};
-use crate::local::process;
-use crate::local::{provision, up};
 
 /// The time after which an unresponsive node is declared dead. Short, to keep the demo quick.
 const DEAD_AFTER: Span = Span::seconds(5);
@@ -190,7 +189,7 @@ impl DemoEnvironment {
             processes.stop(&self.context.seams.clock).await;
         }
         // With the servers gone, an interrupted `dbfs mount` can no longer succeed after this.
-        crate::mount::unmount::discard(&self.scratch_path(MOUNT_POINT), &self.context.seams.clock).await?;
+        mount_command::unmount::discard(&self.scratch_path(MOUNT_POINT), &self.context.seams.clock).await?;
         let path = self.directory.path().to_owned();
         if self.keep {
             let path = self.directory.keep();

@@ -16,8 +16,8 @@ use cli::context::Context;
 use cli::output::console::Colour;
 use cli::output::failure::Failure;
 use cli::output::human;
+use install::local::layout::Size;
 
-use crate::local::layout::Size;
 use environment::DemoEnvironment;
 
 const SIZE: Size = Size { supernodes: 3, clusters: 2, nodes: 3 };
@@ -29,7 +29,7 @@ const UNOPTIMIZED: &str = "This build is not optimized, so its times say nothing
 #[command(after_help = "\
 Starts ten processes on loopback in a temporary directory, and removes them afterwards. Takes less than a minute. \
 The exit code is 0 only if every check passes.")]
-pub(crate) struct Args {
+pub struct Args {
     /// Keep the directory with all logs
     #[arg(long)]
     keep: bool,

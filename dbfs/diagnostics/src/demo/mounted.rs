@@ -3,10 +3,10 @@
 use cli::output::failure::{Exit, Failure};
 use client::Client;
 use client::download::{DownloadOptions, Sink};
+use mount_command::checks::check_fuse;
 use proto::error::ErrorCode;
 
 use super::environment::{DemoEnvironment, MOUNT_POINT};
-use crate::mount::checks::check_fuse;
 
 const NAME: &str = "mounted.txt";
 const CONTENT: &str = "Written with open, write and close.\n";

@@ -7,10 +7,10 @@ use cli::encryption::{ask_servers, summarize};
 use cli::output::failure::Failure;
 use client::names::Installation;
 use common::encryption::{MasterKeys, key_file};
+use role::config::Config;
 use service::backup::stored::{self, Backup};
 
 use super::finding::Finding;
-use crate::config::Config;
 
 /// Checks the master keys of `config` against the data keys in the server's directories.
 pub(super) async fn check_keys(context: &Context, config: &Config) -> Vec<Finding> {

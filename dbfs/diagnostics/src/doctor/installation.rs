@@ -1,26 +1,19 @@
 //! Checks an installation from a client: reads its status and connects to each server address.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use cli::certificates::{expires_soon, shown_certificate};
 use cli::context::Context;
 use cli::output::failure::Failure;
 use cli::output::human;
 use client::health::{Health, MayFail, Problem, members};
-use client::names::{DiskInfo, Durability, Installation, Member, Replication, Report};
+use client::names::{DiskInfo, Durability, Member, Replication, Report};
 use common::address::is_loopback;
-use common::tls::{self, ALPN_BULK, ALPN_CONTROL};
-use futures::future::join_all;
-use proto::error::ErrorCode;
-use tokio_rustls::TlsConnector;
+use install::cert::probe::probe_servers;
 
 use super::certificates::Renewal;
 use super::finding::{Finding, State};
 use super::{endpoints, servers, sso};
 
-/// How long a server may take to accept a connection.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// An average fsync latency above this slows down every upload.
 const SYNC_MAX: Duration = Duration::from_millis(100);
 
@@ -59,13 +52,6 @@ pub(super) async fn check(context: &Context) -> Result<Vec<Finding>, Failure> {
     let expiring = reached.expiring.into_iter();
     findings.extend(expiring.map(|text| Finding::problem(text, renewal.fix())));
     Ok(findings)
-}
-
-/// Connects to every server. Returns a message for each address that does not present a certificate from the CA
-/// `ca_pem`.
-pub(crate) async fn untrusted_servers(context: &Context, ca_pem: &str) -> Result<Vec<String>, Failure> {
-    let installation = context.connection_without_quorum().await?.client.status().await?;
-    Ok(probe_servers(context, ca_pem, &installation).await?.unreachable)
 }
 
 /// Derives findings from the status of an installation.
@@ -164,42 +150,6 @@ fn check_disk(node: &str, disk: &DiskInfo) -> Option<Finding> {
     let is_nearly_full = disk.capacity.get() > 0 && disk.free.get() < disk.capacity.get() / 5;
     is_nearly_full
         .then(|| Finding::hint(format!("{name} has only {} left", disk.free), "add disks or nodes, or delete files"))
-}
-
-/// The results of connecting to all servers.
-struct ProbeResults {
-    addresses: usize,
-    /// A message for each unreachable address.
-    unreachable: Vec<String>,
-    /// A message for each server whose certificate expires soon.
-    expiring: Vec<String>,
-}
-
-/// Opens a TLS connection to each advertised address.
-async fn probe_servers(context: &Context, ca_pem: &str, installation: &Installation) -> Result<ProbeResults, Failure> {
-    let connector = |alpn| tls::client_config(ca_pem, alpn).map(|config| TlsConnector::from(Arc::new(config)));
-    let failed = |error: tls::Error| Failure::of(ErrorCode::Identity, common::error::chain(&error));
-    let (control, data) = (connector(ALPN_CONTROL).map_err(failed)?, connector(ALPN_BULK).map_err(failed)?);
-    let addresses = members(installation).flat_map(|(member, role)| {
-        let both = [(&control, &member.control), (&data, &member.data)];
-        both.into_iter().filter(|(_, address)| !address.is_empty()).map(move |to| (member, role.clone(), to))
-    });
-    let reached = addresses.map(|(member, role, (connector, address))| async move {
-        let shown = shown_certificate(context, connector, address, &role, ANSWER_MAX).await;
-        // A server has the same certificate on both ports, so report its expiry only once.
-        let is_first = *address == member.control;
-        let unreachable = |reason| format!("{} cannot be reached from here at {address}: {reason}", member.name);
-        shown.map_err(unreachable).map(|shown| expires_soon(context, &member.name, &shown).filter(|_| is_first))
-    });
-    let (mut addresses, mut unreachable, mut expiring) = (0, Vec::new(), Vec::new());
-    for outcome in join_all(reached).await {
-        addresses += 1;
-        match outcome {
-            Ok(soon) => expiring.extend(soon),
-            Err(reason) => unreachable.push(reason),
-        }
-    }
-    Ok(ProbeResults { addresses, unreachable, expiring })
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@ use common::tls::{Role, certificate_in, peer_has_role};
 use common::units::ByteCount;
 use futures::future::join_all;
 use proto::error::ErrorCode;
+use role::config::{self, Config};
 use rustix::fs::{FsWord, statfs, statvfs};
 use rustix::process::{Resource, getrlimit};
 
@@ -25,7 +26,6 @@ use super::certificates::{Renewal, check_identity, check_public};
 use super::endpoints;
 use super::finding::Finding;
 use super::ports::{self, Port};
-use crate::config::{self, Config};
 
 /// How long another server may take to accept a connection.
 const ANSWER_MAX: Duration = Duration::from_secs(5);

@@ -18,7 +18,6 @@ use cli::output::console::Colour;
 use cli::output::failure::{Exit, Failure};
 use cli::output::human;
 use finding::{Finding, State};
-pub(crate) use installation::untrusted_servers;
 use proto::error::ErrorCode;
 
 /// Checks an installation or a server's machine and suggests fixes.
@@ -36,7 +35,7 @@ Examples:
   dbfs doctor --config /etc/dbfs/chunkserver.yaml
 
 The exit code is 1 if there is a problem. Hints do not affect it.")]
-pub(crate) struct Args {
+pub struct Args {
     /// The configuration file of a server on this machine
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,

@@ -5,7 +5,7 @@ use proto::objects::v1::LifecycleRule;
 use tier::source::Element;
 
 use super::omission::Omission;
-use crate::import::mapping::Mapping;
+use crate::mapping::Mapping;
 
 const ACTIONS: [&str; 3] = ["Expiration", "NoncurrentVersionExpiration", "AbortIncompleteMultipartUpload"];
 /// The transitions, and the extensions of MinIO.

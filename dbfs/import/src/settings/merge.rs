@@ -14,7 +14,7 @@ use proto::rights::Rights;
 use super::omission::Omission;
 use super::public::{self, Grants};
 use super::wanted::Wanted;
-use crate::import::mapping::Mapping;
+use crate::mapping::Mapping;
 
 /// The DBFS bucket. The default describes a new one.
 #[derive(Default)]

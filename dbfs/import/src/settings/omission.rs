@@ -1,10 +1,10 @@
 //! A setting, or a part of one, that differs between the source and DBFS after the import.
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::import) struct Omission {
+pub(crate) struct Omission {
     /// The name of the S3 subresource, such as `lifecycle`.
-    pub(in crate::import) setting: &'static str,
-    pub(in crate::import) reason: String,
+    pub(crate) setting: &'static str,
+    pub(crate) reason: String,
 }
 
 impl Omission {

@@ -8,7 +8,7 @@ use proto::rights::Rights;
 use super::merge::{Destination, Merge};
 use super::omission::Omission;
 use super::wanted::{Documents, Wanted};
-use crate::import::mapping::Mapping;
+use crate::mapping::Mapping;
 
 pub(super) const POLICY: &str =
     r#"{"Statement":[{"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::old/*"}]}"#;

@@ -13,7 +13,7 @@ use tier::source::Element;
 use super::lifecycle;
 use super::omission::Omission;
 use super::public::{self, Grants};
-use crate::import::mapping::Mapping;
+use crate::mapping::Mapping;
 
 /// The subresources that are read.
 pub(super) const DOCUMENTS: [&str; 13] = [

@@ -1,6 +1,7 @@
 //! `dbfs cert`: creates the installation's CA, issues and renews the identities of its processes, and replaces the CA.
 
 pub(crate) mod identity;
+pub mod probe;
 mod rotate;
 mod stored;
 
@@ -34,7 +35,7 @@ Examples:
   dbfs cert issue --ca-dir ca --chunkserver alpha --host n1.example.org ids/n1
   dbfs cert issue --ca-dir ca --gateway --host files.example.org ids/g1
   dbfs cert renew --ca-dir ca --all --before 30d ids")]
-pub(crate) struct Args {
+pub struct Args {
     #[command(subcommand)]
     verb: Verb,
 }

@@ -14,8 +14,8 @@ use proto::error::ErrorCode;
 use serde_json::json;
 
 use super::identity::{self, CaDirectory};
+use super::probe::probe_servers;
 use super::stored;
-use crate::doctor;
 
 /// The time within which a server loads changed files from its identity directory.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(15);
@@ -136,7 +136,7 @@ async fn await_servers(context: &Context, authority: &Authority) -> Result<(), F
     let (clock, trusted) = (&context.seams.clock, authority.own_certificate_pem());
     let begun = clock.now();
     loop {
-        let others = doctor::untrusted_servers(context, &trusted).await.map_err(|failure| {
+        let others = untrusted_servers(context, &trusted).await.map_err(|failure| {
             let hint = format!("{}; {OFFLINE}", failure.hint);
             failure.hint(hint)
         })?;
@@ -163,4 +163,10 @@ fn finish(authority: Authority, identities: &[PathBuf]) -> Result<Authority, Fai
 /// The error for a step that was run before the earlier `step` was complete.
 fn step_order_error(what: &str, step: &str) -> Failure {
     Failure::of(ErrorCode::Rotation, what).hint(format!("run `dbfs cert rotate {step}` first, with the same arguments"))
+}
+
+/// Returns a message for each address that does not present a certificate from the CA `ca_pem`.
+async fn untrusted_servers(context: &Context, ca_pem: &str) -> Result<Vec<String>, Failure> {
+    let installation = context.connection_without_quorum().await?.client.status().await?;
+    Ok(probe_servers(context, ca_pem, &installation).await?.unreachable)
 }

@@ -13,10 +13,10 @@ use client::names::Installation;
 use common::tls::{Role, is_cluster_name};
 use proto::SUPERNODES;
 use proto::error::ErrorCode;
+use role::config::Config;
 use serde_json::json;
 
 use crate::cert::identity::open_authority;
-use crate::config::Config;
 use crate::local::layout::{Durability, InstallationDir, Size, absolute, connected_installation, voters_setting};
 use crate::local::provision::{create_cluster, create_for_server, write_config};
 use crate::local::{clusters, encrypt};

@@ -10,7 +10,7 @@ use cli::run_interruptible;
 
 /// Adds, links, drains and retires clusters, and changes Raft voters and leaders.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Args {
+pub struct Args {
     #[command(subcommand)]
     verb: Verb,
 }

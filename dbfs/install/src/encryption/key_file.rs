@@ -8,7 +8,7 @@ use cli::output::failure::Failure;
 use common::disk::write_durably;
 use common::encryption::MasterKeys;
 
-use crate::node::disk_list;
+use crate::text_file;
 
 /// Returns the line for a new key, with its id as a comment.
 fn generate_key_line() -> String {
@@ -29,7 +29,7 @@ pub(crate) fn create(file: &Path) -> Result<MasterKeys, Failure> {
 /// Inserts a new key at the top of `file`, which must be a valid key file. Returns the keys in the file.
 pub(super) fn rotate(file: &Path) -> Result<MasterKeys, Failure> {
     let old = common::text::read(file).map_err(|error| Failure::local("cannot read", file, &error))?;
-    let written = disk_list::write(file, &(generate_key_line() + &old));
+    let written = text_file::replace(file, &(generate_key_line() + &old));
     written.map_err(|error| Failure::local("cannot write", file, &error))?;
     Ok(MasterKeys::read_file(file)?)
 }

@@ -1,7 +1,6 @@
 //! `dbfs encryption`: manages master key files, and shows which key each server uses.
 
 pub(crate) mod key_file;
-pub(crate) mod source;
 
 use std::path::{Path, PathBuf};
 
@@ -19,7 +18,7 @@ key file in a safe place: without it, the data and the backups cannot be read.
 
 Example:
   dbfs encryption create-key /etc/dbfs/master.key")]
-pub(crate) struct Args {
+pub struct Args {
     #[command(subcommand)]
     verb: Verb,
 }
@@ -92,7 +91,7 @@ async fn show_status(context: &Context) -> Result<(), Failure> {
     let report = context.connection_without_quorum().await?.client.report().await?;
     let servers = encryption::ask_servers(context, &report.installation).await?;
     if let Some(key) = report.backup.and_then(|backup| backup.key_without_backup) {
-        crate::backup::warn_of_key(context, &key);
+        encryption::warn_of_key(context, &key);
     }
     if console.is_json() {
         return console.document(&json!({ "servers": servers }));

@@ -7,7 +7,7 @@ use proto::error::ErrorCode;
 /// The manifests set this variable to `NAMESPACE/NAME`.
 const POD: &str = "DBFS_POD";
 
-pub(crate) fn adapt(context: &Context, failure: Failure) -> Failure {
+pub fn adapt(context: &Context, failure: Failure) -> Failure {
     let Some((namespace, pod)) = context.environment.value(POD).and_then(|pod| pod.split_once('/')) else {
         return failure;
     };

@@ -18,19 +18,19 @@ const HASH_LENGTH: usize = 10;
 /// The replica count that the base files assume.
 const WRITTEN_FOR: u32 = 3;
 
-const CONFIG: &str = include_str!("../../../k8s/base/config.yaml");
+const CONFIG: &str = include_str!("../../../../k8s/base/config.yaml");
 const INSTALLATION: [&str; 4] = [
-    include_str!("../../../k8s/base/namespace.yaml"),
-    include_str!("../../../k8s/base/service-account.yaml"),
-    include_str!("../../../k8s/base/supernodes.yaml"),
-    include_str!("../../../k8s/base/network.yaml"),
+    include_str!("../../../../k8s/base/namespace.yaml"),
+    include_str!("../../../../k8s/base/service-account.yaml"),
+    include_str!("../../../../k8s/base/supernodes.yaml"),
+    include_str!("../../../../k8s/base/network.yaml"),
 ];
-const GATEWAYS: &str = include_str!("../../../k8s/base/gateways.yaml");
-const CLUSTER: &str = include_str!("../../../k8s/base/cluster/nodes.yaml");
-const ENCRYPTION: &str = include_str!("../../../k8s/components/encryption/patch.yaml");
+const GATEWAYS: &str = include_str!("../../../../k8s/base/gateways.yaml");
+const CLUSTER: &str = include_str!("../../../../k8s/base/cluster/nodes.yaml");
+const ENCRYPTION: &str = include_str!("../../../../k8s/components/encryption/patch.yaml");
 
 /// The manifests of an installation of `size`, whose containers run `image`.
-pub(super) fn render(size: Size, gateways: u32, durability: Durability, image: &str) -> Vec<Value> {
+pub fn render(size: Size, gateways: u32, durability: Durability, image: &str) -> Vec<Value> {
     let supernodes = addresses("supernode", "supernodes", 7001, size.supernodes);
     let mut all: Vec<Value> = INSTALLATION.into_iter().flat_map(documents).collect();
     if size.supernodes != WRITTEN_FOR {
@@ -85,7 +85,7 @@ pub(super) fn render(size: Size, gateways: u32, durability: Durability, image: &
 }
 
 /// Applies `k8s/components/encryption` to the StatefulSets in `all`. That component's patch only appends to lists.
-pub(super) fn encrypt(all: &mut [Value]) {
+pub fn encrypt(all: &mut [Value]) {
     let patch: Vec<Value> = common::config::parse(ENCRYPTION).expect("a test reads all files in k8s/");
     for document in all.iter_mut().filter(|document| document.get("kind").is_some_and(|kind| kind == "StatefulSet")) {
         for step in &patch {
@@ -97,13 +97,13 @@ pub(super) fn encrypt(all: &mut [Value]) {
 }
 
 /// `documents` as YAML.
-pub(super) fn to_text(documents: &[Value]) -> Result<String, Failure> {
+pub fn to_text(documents: &[Value]) -> Result<String, Failure> {
     let texts: Result<Vec<String>, String> = documents.iter().map(common::config::to_yaml).collect();
     texts.map(|texts| texts.join("---\n")).map_err(|reason| Failure::of(ErrorCode::Process, reason))
 }
 
 /// Parses the documents of a YAML file from this repository.
-pub(super) fn documents(text: &str) -> Vec<Value> {
+pub fn documents(text: &str) -> Vec<Value> {
     let parse = |text| common::config::parse(text).expect("a test reads all files in k8s/");
     text.split("\n---\n").map(parse).collect()
 }

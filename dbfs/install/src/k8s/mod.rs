@@ -1,16 +1,14 @@
 //! `dbfs k8s`: Kubernetes manifests, and the hooks of the Helm chart. The overlays in `k8s/` describe fixed sizes;
 //! `manifests.rs` derives other sizes from them.
 
-mod manifests;
+pub mod manifests;
 
 mod api;
-mod init;
+pub mod init;
 mod object;
 mod restart;
 
-pub(crate) mod hints;
-#[cfg(test)]
-mod tests;
+pub mod hints;
 
 use cli::context::Context;
 use cli::output::failure::Failure;
@@ -21,7 +19,7 @@ use crate::local::layout::{Durability, Size};
 /// Generates Kubernetes manifests, and runs the hooks of the Helm chart.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Example:\n  dbfs k8s render --clusters 4 --image example.org/dbfs:1 | kubectl apply -f -")]
-pub(crate) struct Args {
+pub struct Args {
     #[command(subcommand)]
     verb: Verb,
 }

@@ -5,18 +5,19 @@ use std::time::Duration;
 
 use cli::context::Context;
 use cli::output::failure::Failure;
+use cli::process::Identity;
 use proto::error::ErrorCode;
 use rustix::process::Signal;
 
 use super::launch::stop_all;
 use super::layout::{InstallationDir, installation_dir};
-use super::process::{Identity, RunningProcesses};
+use super::process::RunningProcesses;
 
 const POLL: Duration = Duration::from_millis(50);
 
 /// Stops the local installation and keeps its files.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Args {
+pub struct Args {
     /// The installation's directory. Default: $XDG_DATA_HOME/dbfs/local
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,

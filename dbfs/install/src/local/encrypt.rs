@@ -7,16 +7,16 @@ use cli::context::Context;
 use cli::output::failure::Failure;
 use common::encryption::MasterKeys;
 use proto::error::ErrorCode;
+use role::config::{self, Config};
+use role::key_source::KeySource;
 
 use super::layout::{InstallationDir, Kind, Plan};
 use super::process::RunningProcesses;
-use crate::config::{self, Config};
 use crate::encryption::key_file;
-use crate::encryption::source::KeySource;
-use crate::node::disk_list;
+use crate::text_file;
 
 /// The source of the master keys of the first supernode, if it has one.
-pub(crate) fn configured_source(context: &Context, home: &InstallationDir) -> Option<KeySource> {
+pub fn configured_source(context: &Context, home: &InstallationDir) -> Option<KeySource> {
     let name = match home.plan().ok()? {
         Some(plan) => plan.supernodes.into_iter().next()?.name,
         // All processes of `dbfs server` have the same keys.
@@ -61,7 +61,7 @@ pub(super) fn enable(home: &InstallationDir, plan: &Plan, named: Option<&Path>) 
     }
     key_file::create(&key)?;
     changes.iter().try_for_each(|(file, text)| {
-        disk_list::write(file, text).map_err(|error| Failure::local("cannot write", file, &error))
+        text_file::replace(file, text).map_err(|error| Failure::local("cannot write", file, &error))
     })
 }
 

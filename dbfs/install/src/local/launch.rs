@@ -2,7 +2,7 @@
 //!
 //! Invariant: no child process is left behind unnoticed. Each child is recorded in `running.json` before the next one
 //! starts. If that file is lost, children are found by their command lines. Each child holds a pipe from this process
-//! (the lifeline, see `signals.rs`) and exits when this process dies, unless the child was detached first.
+//! (the lifeline, see `role::lifeline`) and exits when this process dies, unless the child was detached first.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -16,19 +16,20 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use cli::output::failure::Failure;
+use cli::process::{Identity, own_program};
 use client::machines::ServerRole;
 use common::disk::create_directories;
 use common::time::Clock;
 use proto::error::ErrorCode;
+use role::hardware;
+use role::lifeline::DETACH;
 use rustix::process::Signal;
 
 use super::layout::{GATEWAY_PREFIX, InstallationDir, Kind, Plan, threads_per_runtime};
-use super::process::{Identity, RunningProcesses};
-use crate::hardware;
-use crate::signals::DETACH;
+use super::process::RunningProcesses;
 
 /// Tokio reads the number of worker threads from this variable.
-pub(crate) const RUNTIME_THREADS: &str = "TOKIO_WORKER_THREADS";
+pub const RUNTIME_THREADS: &str = "TOKIO_WORKER_THREADS";
 /// How long a graceful shutdown may take before SIGKILL.
 const STOP_GRACE: Duration = Duration::from_secs(10);
 const STOP_POLL: Duration = Duration::from_millis(20);
@@ -37,7 +38,7 @@ const LOG_TAIL_LINES_MAX: usize = 6;
 
 /// The processes of an installation, whether started by this process or found running.
 #[derive(Debug)]
-pub(crate) struct LocalProcesses {
+pub struct LocalProcesses {
     home: InstallationDir,
     running: RunningProcesses,
     children: BTreeMap<String, Child>,
@@ -45,7 +46,7 @@ pub(crate) struct LocalProcesses {
 
 /// A process that ended without being stopped, or could not be started.
 #[derive(Debug)]
-pub(crate) struct ExitedProcess {
+pub struct ExitedProcess {
     pub(crate) name: String,
     /// The exit status, or why the process could not be started.
     pub(crate) reason: String,
@@ -71,11 +72,6 @@ impl fmt::Display for ExitedProcess {
     }
 }
 
-/// The path of the running program. The path stays valid after an upgrade has replaced the file.
-pub(crate) fn own_program() -> &'static str {
-    "/proc/self/exe"
-}
-
 /// Whether the file of this program was replaced or deleted, as an upgrade does.
 pub(crate) fn is_replaced() -> bool {
     std::fs::read_link(own_program()).is_ok_and(|path| path.as_os_str().as_bytes().ends_with(b" (deleted)"))
@@ -88,7 +84,7 @@ fn own_name() -> OsString {
 
 impl LocalProcesses {
     /// `running` lists the processes of `home` that are already running.
-    pub(crate) fn new(home: InstallationDir, running: RunningProcesses) -> Self {
+    pub fn new(home: InstallationDir, running: RunningProcesses) -> Self {
         Self { home, running, children: BTreeMap::new() }
     }
 
@@ -191,7 +187,7 @@ impl LocalProcesses {
     }
 
     /// Sends SIGKILL to the process `name`, to simulate a power cut.
-    pub(crate) fn kill(&mut self, name: &str) -> Result<(), Failure> {
+    pub fn kill(&mut self, name: &str) -> Result<(), Failure> {
         let gone = || Failure::of(ErrorCode::NotRunning, format!("{name} does not run"));
         let mut child = self.children.remove(name).ok_or_else(gone)?;
         self.running.processes.remove(name);
@@ -211,7 +207,7 @@ impl LocalProcesses {
     }
 
     /// Stops all processes of the installation: SIGTERM, and SIGKILL after [`STOP_GRACE`].
-    pub(crate) async fn stop(mut self, clock: &Clock) {
+    pub async fn stop(mut self, clock: &Clock) {
         let all = std::mem::take(&mut self.running.processes);
         self.stop_and_reap(&all, clock).await;
     }

@@ -43,7 +43,7 @@ pub(super) const GATEWAY_PREFIX: &str = "gateway-";
 /// The guaranteed durability.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Durability {
+pub enum Durability {
     /// Two copies on two nodes, also while one node is down.
     #[default]
     Full,
@@ -54,11 +54,11 @@ pub(crate) enum Durability {
 /// The plan of an installation: its processes, their addresses and the durability.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Plan {
+pub struct Plan {
     format: u32,
     /// The first entry is the founder of the group.
     pub(crate) supernodes: Vec<Process>,
-    pub(crate) clusters: Vec<Cluster>,
+    pub clusters: Vec<Cluster>,
     /// `None` if the plan was written by a release without gateways.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     gateways: Option<Vec<Process>>,
@@ -70,10 +70,10 @@ pub(crate) struct Plan {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Cluster {
-    pub(crate) name: String,
+pub struct Cluster {
+    pub name: String,
     /// The first entry is the founder of the group.
-    pub(crate) nodes: Vec<Process>,
+    pub nodes: Vec<Process>,
     /// Whether `dbfs cluster add` has added the cluster, and it has not had a leader yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) unfounded: bool,
@@ -81,18 +81,18 @@ pub(crate) struct Cluster {
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Process {
+pub struct Process {
     /// The name of the process, which is also the name of its directory and its log.
-    pub(crate) name: String,
+    pub name: String,
     /// `host:port` of gRPC; empty for gateways.
     pub(crate) control: String,
     /// `host:port` of the data plane; empty for supernodes and gateways.
     pub(crate) data: String,
     /// `host:port` of metrics and probes.
-    pub(crate) metrics: String,
+    pub metrics: String,
     /// The URL of a gateway.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub(crate) web: String,
+    pub web: String,
     /// The S3 endpoint of a gateway. Empty if a release without S3 wrote the plan.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) s3: String,
@@ -104,7 +104,7 @@ pub(crate) struct Process {
 
 impl Process {
     /// `host:port` of the main listener: HTTP for a gateway, and gRPC for the other roles.
-    pub(crate) fn address(&self) -> &str {
+    pub fn address(&self) -> &str {
         self.web.split_once("://").map_or(&self.control, |(_, address)| address)
     }
 
@@ -115,10 +115,10 @@ impl Process {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Size {
-    pub(crate) supernodes: u32,
-    pub(crate) clusters: u32,
-    pub(crate) nodes: u32,
+pub struct Size {
+    pub supernodes: u32,
+    pub clusters: u32,
+    pub nodes: u32,
 }
 
 impl Size {
@@ -272,7 +272,7 @@ impl Plan {
         self.gateways().iter().map(|gateway| gateway.s3.as_str()).filter(|url| !url.is_empty()).collect()
     }
 
-    pub(crate) fn gateways(&self) -> &[Process] {
+    pub fn gateways(&self) -> &[Process] {
         self.gateways.as_deref().unwrap_or_default()
     }
 
@@ -314,7 +314,7 @@ impl Plan {
     }
 
     /// All processes, founders first. The flag says whether the process founds its group.
-    pub(crate) fn processes(&self) -> Vec<(&Process, Kind<'_>, bool)> {
+    pub fn processes(&self) -> Vec<(&Process, Kind<'_>, bool)> {
         let supernodes = self.supernodes.iter().enumerate().map(|(at, process)| (process, Kind::Supernode, at == 0));
         let nodes = self.clusters.iter().flat_map(|cluster| {
             let each = cluster.nodes.iter().enumerate();
@@ -328,14 +328,14 @@ impl Plan {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Kind<'a> {
+pub enum Kind<'a> {
     Supernode,
     Chunkserver(&'a Cluster),
     Gateway,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct InstallationDir(PathBuf);
+pub struct InstallationDir(PathBuf);
 
 /// Threads for each runtime of each process. All processes share this machine.
 pub(crate) fn threads_per_runtime() -> u32 {
@@ -344,11 +344,11 @@ pub(crate) fn threads_per_runtime() -> u32 {
 }
 
 impl InstallationDir {
-    pub(crate) fn new(directory: PathBuf) -> Self {
+    pub fn new(directory: PathBuf) -> Self {
         Self(directory)
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         &self.0
     }
 
@@ -357,16 +357,16 @@ impl InstallationDir {
     }
 
     /// The file with the password of the first administrator.
-    pub(crate) fn password_file(&self) -> PathBuf {
+    pub fn password_file(&self) -> PathBuf {
         self.0.join("admin.password")
     }
 
     /// The file with the master keys that `dbfs up --encrypt` creates.
-    pub(crate) fn key_file(&self) -> PathBuf {
+    pub fn key_file(&self) -> PathBuf {
         self.0.join("master.key")
     }
 
-    pub(crate) fn config(&self, name: &str) -> PathBuf {
+    pub fn config(&self, name: &str) -> PathBuf {
         self.0.join(name).join("config.yaml")
     }
 
@@ -380,7 +380,7 @@ impl InstallationDir {
         self.0.join(name).join("data")
     }
 
-    pub(crate) fn log(&self, name: &str) -> PathBuf {
+    pub fn log(&self, name: &str) -> PathBuf {
         self.0.join("logs").join(format!("{name}.log"))
     }
 
@@ -417,12 +417,12 @@ impl InstallationDir {
     }
 
     /// Whether the directory holds an installation.
-    pub(crate) fn exists(&self) -> bool {
+    pub fn exists(&self) -> bool {
         self.plan_file().exists() || self.plan_copy().exists()
     }
 
     /// Reads the plan, or its copy if the file is damaged or missing. Returns `None` if there is no installation.
-    pub(crate) fn plan(&self) -> Result<Option<Plan>, Failure> {
+    pub fn plan(&self) -> Result<Option<Plan>, Failure> {
         match (read_plan(&self.plan_file()), read_plan(&self.plan_copy())) {
             (Ok(Some(plan)), _) | (Ok(None) | Err(_), Ok(Some(plan))) => Ok(Some(plan)),
             (Err(failure), _) | (Ok(None), Err(failure)) => Err(failure),
@@ -484,12 +484,12 @@ pub(crate) fn connected_installation(context: &Context) -> Option<InstallationDi
     target.supernodes.iter().any(|address| plan.addresses().contains(&address.as_str())).then_some(home)
 }
 
-pub(crate) fn absolute(path: &Path) -> Result<PathBuf, Failure> {
+pub fn absolute(path: &Path) -> Result<PathBuf, Failure> {
     std::path::absolute(path).map_err(|error| Failure::local("cannot use", path, &error))
 }
 
 /// The directory that the user named, or the default directory.
-pub(crate) fn installation_dir(context: &Context, named: Option<PathBuf>) -> Result<InstallationDir, Failure> {
+pub fn installation_dir(context: &Context, named: Option<PathBuf>) -> Result<InstallationDir, Failure> {
     if let Some(directory) = named {
         return absolute(&directory).map(InstallationDir::new);
     }

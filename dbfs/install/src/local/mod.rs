@@ -5,22 +5,22 @@
 //!
 //! Read [`layout`] first (the files of an installation), then [`launch`], then [`up`].
 
-pub(crate) mod layout;
+pub mod layout;
 
 pub(crate) mod clusters;
-pub(crate) mod encrypt;
+pub mod encrypt;
 mod gateways;
 mod ports;
-pub(crate) mod provision;
+pub mod provision;
 
-pub(crate) mod launch;
+pub mod launch;
 pub(crate) mod probe;
-pub(crate) mod process;
+pub mod process;
 pub(crate) mod ready;
 pub(crate) mod restarts;
 mod running_up;
 mod s3_ports;
 mod start_status;
 
-pub(crate) mod down;
-pub(crate) mod up;
+pub mod down;
+pub mod up;

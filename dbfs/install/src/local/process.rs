@@ -1,8 +1,4 @@
-//! Identifies processes by id and start time, so that a signal never reaches another process that got the same id
-//! later.
-//!
-//! Invariant: a signal is sent through a pidfd that was opened before the process's start time was checked. The kernel
-//! keeps a pidfd bound to one process. Without pidfds, the signal goes to the id right after the same check.
+//! Records the running processes of an installation, and finds them again if the record is lost.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -10,62 +6,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use cli::output::failure::Failure;
+use cli::process::Identity;
 use common::disk::write_durably;
-use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal};
 use serde::{Deserialize, Serialize};
-
-/// Identifies one process. Pids are reused, but pid, start time and boot id together are unique.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Identity {
-    pub(crate) pid: u32,
-    /// The start time, in clock ticks since the machine booted.
-    started: u64,
-    /// The boot id of the machine.
-    boot: String,
-}
-
-impl Identity {
-    /// Returns `None` if no process `pid` runs.
-    pub(crate) fn from_pid(pid: u32) -> Option<Self> {
-        Some(Self { pid, started: start_ticks(pid)?, boot: boot_id() })
-    }
-
-    pub(crate) fn own() -> Option<Self> {
-        Self::from_pid(std::process::id())
-    }
-
-    /// Whether the process still runs. A zombie does not count as running.
-    pub(crate) fn is_running(&self) -> bool {
-        Self::from_pid(self.pid).as_ref() == Some(self)
-    }
-
-    /// Sends `signal` if the process is still running. Returns whether it was sent.
-    pub(crate) fn signal(&self, signal: Signal) -> bool {
-        let Some(pid) = i32::try_from(self.pid).ok().and_then(Pid::from_raw) else {
-            return false;
-        };
-        let send = |descriptor| self.is_running() && pidfd_send_signal(descriptor, signal).is_ok();
-        // Linux before 5.3 has no pidfds, and a seccomp filter may refuse either call with any error.
-        pidfd_open(pid, PidfdFlags::empty()).is_ok_and(send) || (self.is_running() && kill_process(pid, signal).is_ok())
-    }
-}
-
-/// The start time of `pid` in clock ticks, or `None` if the process does not exist or is a zombie. While a process
-/// exits, its first thread may be a zombie while another thread still holds the ports and the data directory. Such a
-/// process counts as running.
-fn start_ticks(pid: u32) -> Option<u64> {
-    let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The name of the command, in parentheses, may contain spaces and parentheses itself.
-    let (_, rest) = text.rsplit_once(") ")?;
-    let mut fields = rest.split(' ');
-    let state = fields.next()?;
-    let threads = || std::fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count);
-    if matches!(state, "Z" | "X") && threads() <= 1 {
-        return None;
-    }
-    fields.nth(18)?.parse().ok()
-}
 
 /// The servers of this machine that run with one of `configs`, found by their command lines.
 fn find_servers(configs: &BTreeMap<String, PathBuf>) -> Vec<(String, Identity)> {
@@ -85,19 +28,10 @@ fn find_servers(configs: &BTreeMap<String, PathBuf>) -> Vec<(String, Identity)> 
     .collect()
 }
 
-/// Whether a process has the disk at `directory` open. A node locks the directory while it uses it.
-pub(crate) fn is_locked(directory: &Path) -> bool {
-    std::fs::File::open(directory).is_ok_and(|opened| opened.try_lock().is_err())
-}
-
-fn boot_id() -> String {
-    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").map(|text| text.trim().to_owned()).unwrap_or_default()
-}
-
 /// The running processes of an installation, as `running.json` records them.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub(crate) struct RunningProcesses {
+pub struct RunningProcesses {
     /// The `dbfs up` that runs in the foreground and restarts its children, if there is one.
     pub(crate) supervisor: Option<Identity>,
     /// The servers, by name.
@@ -141,24 +75,6 @@ mod tests {
     use std::os::unix::process::CommandExt;
     use std::process::{Command, Stdio};
 
-    fn child() -> std::process::Child {
-        Command::new("sleep").arg("60").stdin(Stdio::null()).spawn().unwrap()
-    }
-
-    #[test]
-    fn another_process_with_the_same_id_gets_no_signal() {
-        let mut child = child();
-        let own = Identity::from_pid(child.id()).unwrap();
-        assert!(own.is_running());
-        let older = Identity { started: own.started - 1, ..own.clone() };
-        let of_another_boot = Identity { boot: "other".to_owned(), ..own.clone() };
-        assert!(!older.signal(Signal::KILL) && !of_another_boot.signal(Signal::KILL));
-        assert_eq!(child.try_wait().unwrap(), None);
-        assert!(own.signal(Signal::KILL));
-        child.wait().unwrap();
-        assert!(!own.is_running() && !own.signal(Signal::KILL));
-    }
-
     #[test]
     fn processes_are_found_without_the_file() {
         let directory = tempfile::tempdir().unwrap();
@@ -195,7 +111,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("running.json");
         assert_eq!(RunningProcesses::load(&path), RunningProcesses::default());
-        let mut child = child();
+        let mut child = Command::new("sleep").arg("60").stdin(Stdio::null()).spawn().unwrap();
         let running = RunningProcesses {
             supervisor: Identity::own(),
             processes: BTreeMap::from([("a".to_owned(), Identity::from_pid(child.id()).unwrap())]),

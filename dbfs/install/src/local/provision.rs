@@ -14,11 +14,11 @@ use common::random::Random;
 use common::tls::{Authority, Role};
 use common::units::ByteCount;
 use proto::error::ErrorCode;
+use role::config::{Config, host};
 use serde_json::Value;
 
 use super::layout::{Cluster, Durability, InstallationDir, Kind, Plan, Process, threads_per_runtime, voters_setting};
 use super::ready::ADMIN;
-use crate::config::{Config, host};
 
 /// The share of free disk space that all nodes together may use for chunks. The rest is left for metadata, logs and
 /// other programs.
@@ -142,7 +142,7 @@ fn ensure_password(home: &InstallationDir, random: &Random) -> Result<(), Failur
 }
 
 /// The free space that an unprivileged user may use on the file system of `directory`.
-pub(crate) fn free_space(directory: &Path) -> Result<ByteCount, Failure> {
+pub fn free_space(directory: &Path) -> Result<ByteCount, Failure> {
     let space = space_at(directory);
     Ok(space.map_err(|error| Failure::local("cannot read the free space of", directory, &error))?.available)
 }

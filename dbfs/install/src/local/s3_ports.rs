@@ -6,11 +6,11 @@
 use cli::context::Context;
 use cli::output::failure::Failure;
 use proto::error::ErrorCode;
+use role::config::Config;
 
 use super::layout::{InstallationDir, Plan};
 use super::ports;
-use crate::config::Config;
-use crate::node::disk_list;
+use crate::text_file;
 
 /// Returns `plan` with an S3 port for every stopped gateway. A failure is only a warning, because a full disk must not
 /// prevent the start.
@@ -37,7 +37,7 @@ fn add(context: &Context, home: &InstallationDir, plan: &Plan, name: &str) -> Re
         let candidates = ports::find_free(plan.addresses().len() as u32 + 1, &context.seams.random);
         address = plan.unused_addresses(candidates.into_iter()).next().ok_or_else(ports::exhausted)?;
         let text = with_listen(&text, &address).ok_or_else(|| refuse("set gateway.s3.listen in this file"))?;
-        disk_list::write(&file, &text).map_err(|error| Failure::local("cannot write", &file, &error))?;
+        text_file::replace(&file, &text).map_err(|error| Failure::local("cannot write", &file, &error))?;
     } else if plan.addresses().contains(&address.as_str()) {
         return Err(refuse(&format!("another listener of the installation uses {address}")));
     }

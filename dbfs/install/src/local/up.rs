@@ -16,6 +16,8 @@ use client::Client;
 use client::names::Login;
 use client::profile::Profile;
 use proto::error::ErrorCode;
+use role::config::Config;
+use role::pre_release;
 
 use super::launch::{ExitedProcess, LocalProcesses, is_replaced};
 use super::layout::{Durability, GATEWAY_PORTS, InstallationDir, Plan, Process, Size, installation_dir};
@@ -23,8 +25,6 @@ use super::ready::{self, ADMIN};
 use super::restarts::{RESTARTS_WINDOW, Restarts};
 use super::running_up::{report_already_running, start_missing};
 use super::{down, encrypt, gateways, ports, provision, s3_ports};
-use crate::config::Config;
-use crate::salvage::pre_release;
 
 const WATCH_PERIOD: Duration = Duration::from_millis(300);
 
@@ -38,7 +38,7 @@ start-up.
 To give the administrator an access key for S3 clients, set DBFS__SUPERNODE__ADMIN__ACCESS_KEY_ID and \
 DBFS__SUPERNODE__ADMIN__SECRET_ACCESS_KEY. For single sign-on, set DBFS__SUPERNODE__SSO__ISSUER, \
 DBFS__SUPERNODE__SSO__CLIENT_ID and DBFS__SUPERNODE__SSO__CLIENT_SECRET at each start.")]
-pub(crate) struct Args {
+pub struct Args {
     /// Number of clusters (default 2)
     #[arg(long, value_name = "N")]
     clusters: Option<u32>,
@@ -75,7 +75,7 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    pub(crate) const fn detaches(&self) -> bool {
+    pub const fn detaches(&self) -> bool {
         self.detach
     }
 }
@@ -202,7 +202,7 @@ fn lock(home: &InstallationDir) -> Result<Option<File>, Failure> {
 
 /// Chooses the ports of a new installation and creates its files. `tune` can change every configuration before it is
 /// written.
-pub(crate) fn create(
+pub fn create(
     context: &Context,
     home: &InstallationDir,
     size: Size,
@@ -226,17 +226,17 @@ pub(crate) fn create(
 }
 
 #[derive(Debug)]
-pub(crate) struct StartedInstallation {
+pub struct StartedInstallation {
     /// The name of the saved profile; `None` if the login or the write failed.
     pub(crate) profile: Option<String>,
     /// Logged in as the administrator, unless the password is wrong.
-    pub(crate) client: Client,
-    pub(crate) missing: Vec<ExitedProcess>,
+    pub client: Client,
+    pub missing: Vec<ExitedProcess>,
 }
 
 /// Starts the processes that do not run, waits until they are ready, and writes the profile. If the installation cannot
 /// serve, the caller has to stop the processes that did start.
-pub(crate) async fn bring_up(
+pub async fn bring_up(
     context: &Context,
     home: &InstallationDir,
     plan: &mut Plan,

@@ -55,7 +55,7 @@ pub(super) fn current(record: &Record) -> String {
 }
 
 /// The machine's address on its default route, or else in any network. Resolves no name.
-pub(crate) fn primary() -> Option<IpAddr> {
+pub fn primary() -> Option<IpAddr> {
     BEYOND_DEFAULT_ROUTE.into_iter().find_map(source_toward).or_else(of_any_network)
 }
 

@@ -28,7 +28,7 @@ The first start reads the administrator's password from DBFS_ADMIN_PASSWORD, and
 Examples:
   dbfs server --disk /srv/d1 --disk /srv/d2
   dbfs server --join host1 --token-file token --disk /srv/d1 --disk /srv/d2")]
-pub(crate) struct Args {
+pub struct Args {
     /// The directory for settings, logs and backups. Default: $DBFS_SERVER_DATA, or $XDG_DATA_HOME/dbfs/server
     #[arg(long, value_name = "DIR")]
     pub(super) data: Option<PathBuf>,
@@ -95,7 +95,7 @@ fn normalize(path: &Path) -> Result<PathBuf, Failure> {
 }
 
 impl Args {
-    pub(crate) const fn supervises(&self) -> bool {
+    pub const fn supervises(&self) -> bool {
         !(self.service || self.prepare || self.check)
     }
 
@@ -114,7 +114,7 @@ impl Args {
     /// Stores the given flags in `record`, except for the disks.
     pub(super) fn remember(&self, record: &mut Record) -> Result<(), Failure> {
         if record.name.is_empty() {
-            let name = self.name.clone().unwrap_or_else(|| to_name(&crate::config::host()));
+            let name = self.name.clone().unwrap_or_else(|| to_name(&role::config::host()));
             record.name = if name.is_empty() { "machine".to_owned() } else { name };
         } else if self.name.as_ref().is_some_and(|name| !record.name.starts_with(name)) {
             // The supernodes append a number to a name that is taken.

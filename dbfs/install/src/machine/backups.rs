@@ -11,13 +11,13 @@ use client::names::{NodeState, Report};
 use common::task;
 use common::time::Instant;
 use proto::backup::v1::{ListBackupsReply, ListBackupsRequest};
+use role::backup_failure::{to_failure, write_failure};
 use service::backup::stored::{self, Author, Backup};
 use service::backup::writer::Writer;
 use tokio::task::JoinHandle;
 
 use super::settings::Settings;
 use super::setup::Machine;
-use crate::backup::{to_failure, write_failure};
 
 const CHECK_PERIOD: Duration = Duration::from_secs(30);
 /// The longest pause after a failure. Each attempt may copy gigabytes.

@@ -12,13 +12,13 @@ use common::config::flatten;
 use proto::error::ErrorCode;
 use proto::machines::v1::{GetSettingsReply, MachineSettings, Setting, SettingsProgress};
 use proto::machines::{SETTING_VALUE_BYTES_MAX, is_in_section, is_local_setting, is_secret_setting, is_setting_for};
+use role::config::Config;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::data_dir::DataDir;
 use super::record::{Process, Record};
 use super::settings::{self, Settings, Values};
-use crate::config::Config;
 
 const POLL_PERIOD: Duration = Duration::from_millis(500);
 
@@ -33,7 +33,7 @@ Examples:
   dbfs config set supernode.timings.trash_keep 90d
   dbfs config set metrics.token --value-file token
   dbfs config get supernode.timings")]
-pub(crate) struct Args {
+pub struct Args {
     #[command(subcommand)]
     verb: Verb,
 }

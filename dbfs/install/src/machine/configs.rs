@@ -6,12 +6,12 @@ use cli::output::failure::Failure;
 use client::machines::ServerRole;
 use common::error::chain;
 use proto::error::ErrorCode;
+use role::config::{self, Config};
+use role::hardware;
 
 use super::address::{parse_host, to_bind};
 use super::record::{Process, Record, without_duplicates};
 use super::settings::Settings;
-use crate::config::{self, Config};
-use crate::hardware;
 
 impl Settings {
     /// Validates the configurations of all processes, and returns the addresses that they bind.

@@ -8,12 +8,12 @@ use cli::output::failure::Failure;
 use client::machines::ServerRole;
 use proto::error::ErrorCode;
 use proto::machines::v1::MachineMetrics;
+use role::config::Config;
 use serde::{Deserialize, Serialize};
 
 use super::data_dir::DataDir;
 use super::disks;
 use super::settings::{Kept, Settings};
-use crate::config::Config;
 use crate::local::provision::write_if_changed;
 
 /// One machine in the format of Prometheus's service discovery.
@@ -39,17 +39,17 @@ pub(super) fn write_targets(data: &DataDir, machines: &[MachineMetrics]) -> Resu
 }
 
 /// The server on this machine, which may be stopped.
-pub(crate) struct LocalMachine(DataDir);
+pub struct LocalMachine(DataDir);
 
 /// The supernodes and nodes of a machine, whose server cannot start while this value exists.
-pub(crate) struct StoppedMachine {
-    pub(crate) configs: Vec<Config>,
+pub struct StoppedMachine {
+    pub configs: Vec<Config>,
     _lock: File,
 }
 
 impl LocalMachine {
     /// Looks in `named`, or else in the usual directories.
-    pub(crate) fn find(context: &Context, named: Option<&Path>) -> Option<Self> {
+    pub fn find(context: &Context, named: Option<&Path>) -> Option<Self> {
         DataDir::find(context, named).ok().map(Self)
     }
 
@@ -58,7 +58,7 @@ impl LocalMachine {
     }
 
     /// For each machine of the installation, a metrics address that lists the targets of all machines.
-    pub(crate) fn discovery_addresses(&self) -> Result<Vec<String>, Failure> {
+    pub fn discovery_addresses(&self) -> Result<Vec<String>, Failure> {
         let stored = std::fs::read(self.0.targets_file()).ok();
         let groups =
             stored.and_then(|bytes| serde_json::from_slice::<Vec<TargetGroup>>(&bytes).ok()).unwrap_or_default();
@@ -71,10 +71,10 @@ impl LocalMachine {
     }
 
     /// Leaves out the members that have lost a disk or their identity. Those with a disk come first.
-    pub(crate) fn open_stopped(&self, context: &Context) -> Result<StoppedMachine, Failure> {
+    pub fn open_stopped(&self, context: &Context) -> Result<StoppedMachine, Failure> {
         let data = &self.0;
         let record = data.record()?;
-        crate::stopped::check_owner(data.path())
+        role::check_owner(data.path())
             .map_err(|failure| failure.hint("run the command as the server's user, for example with `sudo -u dbfs`"))?;
         let lock = data.lock().map_err(|failure| failure.hint("stop it first"))?;
         let settings = Settings::load(context, data, &record, Kept::find(data, &record))?;

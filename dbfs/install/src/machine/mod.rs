@@ -8,7 +8,7 @@
 mod ports;
 mod record;
 
-pub(crate) mod address;
+pub mod address;
 mod configs;
 mod data_dir;
 mod disks;
@@ -16,7 +16,7 @@ mod origin;
 mod roles;
 mod settings;
 
-pub(crate) mod args;
+pub mod args;
 mod founding;
 mod join;
 mod setup;
@@ -32,7 +32,7 @@ mod summary;
 mod supervisor;
 
 pub(crate) mod command;
-pub(crate) mod config_command;
+pub mod config_command;
 pub(crate) mod disk_change;
-pub(crate) mod local;
+pub mod local;
 mod service;

@@ -14,13 +14,13 @@ use std::time::Duration;
 use cli::context::Context;
 use cli::options::SERVICE_DATA_DIR;
 use cli::output::failure::Failure;
+use cli::process::own_program;
 use proto::error::ErrorCode;
 use serde_json::Value;
 
 use super::disks;
 use super::record::{DISK_DIRECTORY, Record};
 use super::setup::check_unused;
-use crate::local::launch::own_program;
 use disk::{Disk, check_visible};
 
 // These three and the data directory must match packaging/systemd/dbfs-server.service.
@@ -249,7 +249,7 @@ mod tests {
 
     #[test]
     fn constants_match_the_packaged_unit() {
-        let units = Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging/systemd");
+        let units = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../packaging/systemd");
         let unit = std::fs::read_to_string(units.join(UNIT)).unwrap();
         assert!(unit.contains(&format!("\nUser={USER}\n")));
         assert!(unit.contains(&format!("\nExecStart=/usr/bin/dbfs server --data {SERVICE_DATA_DIR}\n")));

@@ -14,11 +14,11 @@ use common::error::chain;
 use proto::error::ErrorCode;
 use proto::machines::v1::Setting;
 use proto::machines::{is_in_section, is_local_setting, is_secret_setting};
+use role::config::{self, Config};
 use serde::{Deserialize, Serialize};
 
 use super::data_dir::{DataDir, KEY_FILE, SETTINGS_FILE};
 use super::record::{Disk, Record};
-use crate::config::{self, Config};
 use crate::local::provision::write_if_changed;
 use crate::local::ready::ADMIN;
 

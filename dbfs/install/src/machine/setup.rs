@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use cli::context::Context;
 use cli::options::{SERVER_DATA, SERVICE_DATA_DIR};
 use cli::output::failure::{Exit, Failure};
+use cli::process::is_locked;
 use client::machines::{MachineKey, ServerRole};
 use proto::error::ErrorCode;
 
@@ -23,7 +24,6 @@ use super::record::{self, Disk, Purpose, Record};
 use super::settings::{Kept, Settings};
 use super::{address, disks, roles};
 use crate::local::layout::cluster_name;
-use crate::local::process::is_locked;
 
 /// The directory below which the manual mounts disks.
 const USUAL_DISKS: &str = "/srv/dbfs";

@@ -17,16 +17,17 @@ use chunkstore::config::DirectoryConfig;
 use chunkstore::disk_identity::owner_at;
 use cli::context::Context;
 use cli::output::failure::Failure;
+use cli::process::is_locked;
 use client::names::{NodeInfo, NodeState};
 use common::disk::write_durably;
 use common::units::ByteCount;
 use proto::error::ErrorCode;
+use role::config;
 use serde_json::json;
 
 use super::disk_list;
-use crate::local::process::is_locked;
 use crate::machine::disk_change::MachineDisk;
-use crate::{config, role};
+use crate::text_file;
 
 /// How long the node may take to open a disk, or to report its disks.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
@@ -42,7 +43,7 @@ data on a disk.
 Examples:
   dbfs node disk replace /srv/d2
   dbfs node disk add /disks/3 --config /etc/dbfs/config.yaml")]
-pub(crate) struct Args {
+pub struct Args {
     #[command(subcommand)]
     verb: Verb,
 }
@@ -90,7 +91,7 @@ struct DiskChange<'a> {
     is_configured: bool,
 }
 
-pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let (Verb::Add { target, .. } | Verb::Remove(target) | Verb::Replace(target)) = &args.verb;
     let done = if let Some(config) = &target.config {
         let change = DiskChange::prepare(context, target, config)?;
@@ -242,7 +243,7 @@ impl<'a> DiskChange<'a> {
 
     fn write(&self, text: &str) -> Result<(), Failure> {
         let file = self.config;
-        disk_list::write(file, text).map_err(|error| Failure::local("cannot write", file, &error))
+        text_file::replace(file, text).map_err(|error| Failure::local("cannot write", file, &error))
     }
 
     /// Asks the node to reload its configuration.

@@ -1,17 +1,10 @@
-//! Edits `store.directories` in a configuration file, preserving the rest of the text, the owner and the mode.
+//! Edits `store.directories` in a configuration file, preserving the rest of the text.
 //!
 //! Invariant: the edited text is used only if parsing it gives the old configuration with just the list replaced.
 
-use std::fs::File;
-use std::io;
-use std::os::unix::fs::{MetadataExt, fchown};
-use std::path::Path;
-
 use chunkstore::config::DirectoryConfig;
-use common::disk::{rename_durably, sync_file, write_with};
+use role::config::Config;
 use serde_json::json;
-
-use crate::config::Config;
 
 const KEY: &str = "directories:";
 
@@ -45,19 +38,6 @@ fn candidates(head: &str, tail: &str, entries: &[String]) -> Vec<String> {
 fn format_entry(directory: &DirectoryConfig) -> Option<String> {
     let capacity = directory.capacity_bytes.map(|bytes| format!(", capacity_bytes: {}", json!(bytes)));
     Some(format!("{{path: {}{}}}", json!(directory.path.to_str()?), capacity.unwrap_or_default()))
-}
-
-/// Replaces the content of `file` atomically, preserving its encoding and line endings.
-pub(crate) fn write(file: &Path, text: &str) -> io::Result<()> {
-    let file = file.canonicalize()?;
-    let old = file.metadata()?;
-    let finish = |new: &File| {
-        fchown(new, Some(old.uid()), Some(old.gid()))?;
-        new.set_permissions(old.permissions())?;
-        sync_file(new)
-    };
-    let content = common::text::encode_like(&std::fs::read(&file)?, text);
-    write_with(&file, &content, 0o600, finish, rename_durably)
 }
 
 #[cfg(test)]

@@ -11,10 +11,10 @@ use client::names::{Member, Report};
 use common::tls::Role;
 use proto::SUPERNODES;
 use proto::error::ErrorCode;
+use role::config::Config;
 use serde_json::json;
 
 use super::new_server::{KeyArgs, NewNode, address, check_absent, issue_identity};
-use crate::config::Config;
 use crate::local::encrypt::configured_source;
 use crate::local::layout::{absolute, connected_installation};
 use crate::local::provision::{create_for_server, write_config};
@@ -34,7 +34,7 @@ Examples:
 
   dbfs node join supernodes s4 /srv/dbfs --host 10.0.1.4 --ca-dir ca
   dbfs supernode --config /srv/dbfs/config.yaml")]
-pub(crate) struct Args {
+pub struct Args {
     /// The cluster to join, or `supernodes`
     cluster: String,
     /// The name of the new node
@@ -64,7 +64,7 @@ pub(crate) struct Args {
     dry_run: bool,
 }
 
-pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let directory = absolute(&args.directory)?;
     let file = directory.join("config.yaml");
     check_absent(&file)?;

@@ -10,10 +10,10 @@ use cli::output::failure::Failure;
 use client::names::Installation;
 use common::tls::{CertificateContent, Identity, Role};
 use proto::error::ErrorCode;
+use role::config::Config;
+use role::key_source::KeySource;
 
 use crate::cert;
-use crate::config::Config;
-use crate::encryption::source::KeySource;
 use crate::local::layout::absolute;
 
 pub(crate) const CONTROL_PORT: u16 = 7101;

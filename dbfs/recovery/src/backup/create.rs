@@ -7,13 +7,13 @@ use cli::output::failure::Failure;
 use common::units::ByteCount;
 use proto::backup::v1::{ListBackupsReply, ListBackupsRequest, RecordBackupRequest};
 use proto::error::ErrorCode;
+use role::backup_failure::{to_failure, write_failure};
+use role::config::host;
 use serde_json::json;
 use service::backup::stored::MissingStore;
 use service::backup::writer::Writer;
 
-use super::failure::{to_failure, write_failure};
 use super::keys;
-use crate::config::host;
 
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Args {

@@ -5,9 +5,8 @@ use std::path::Path;
 use cli::context::Context;
 use cli::output::failure::Failure;
 use common::encryption::MasterKeys;
-
-use crate::local::encrypt::configured_source;
-use crate::local::layout::InstallationDir;
+use install::local::encrypt::configured_source;
+use install::local::layout::InstallationDir;
 
 /// Returns the keys in `file` if it is given. Otherwise returns the keys of the profile's installation, if that
 /// installation is encrypted and was created by `dbfs up` or `dbfs server`.

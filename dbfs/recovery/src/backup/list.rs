@@ -3,16 +3,16 @@
 use std::path::{Path, PathBuf};
 
 use cli::context::Context;
+use cli::encryption::warn_of_key;
 use cli::output::failure::Failure;
 use cli::output::human;
 use common::time::WallTime;
 use common::units::ByteCount;
 use proto::backup::v1::{BackupRecord, ListBackupsRequest};
+use role::backup_failure::to_failure;
+use role::config::host;
 use serde_json::{Value, json};
 use service::backup::stored::{self, Backup, Manifest};
-
-use super::failure::to_failure;
-use crate::config::host;
 
 struct ListedBackup {
     record: BackupRecord,
@@ -74,11 +74,6 @@ pub(super) async fn run(context: &Context, directory: Option<PathBuf>) -> Result
         }
     }
     all.into_iter().find_map(|listed| listed.damage).map_or(Ok(()), Err)
-}
-
-pub(crate) fn warn_of_key(context: &Context, key: &str) {
-    let text = client::backup::describe_key_without_backup(key);
-    context.console.warn(&format!("{text}: keep the earlier keys, and run `dbfs backup create`"));
 }
 
 fn verify(path: &Path) -> ListedBackup {

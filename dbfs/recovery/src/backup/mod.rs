@@ -2,7 +2,6 @@
 
 mod affected;
 mod create;
-mod failure;
 mod fetch;
 mod keys;
 mod list;
@@ -19,12 +18,10 @@ use std::path::PathBuf;
 
 use cli::context::Context;
 use cli::output::failure::Failure;
-pub(crate) use failure::{to_failure, write_failure};
-pub(crate) use list::warn_of_key;
 
 /// Backs up and restores metadata and key-value stores (admin).
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Args {
+pub struct Args {
     #[command(subcommand)]
     verb: Verb,
 }

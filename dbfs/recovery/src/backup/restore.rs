@@ -13,14 +13,14 @@ use cli::output::failure::Failure;
 use cli::output::human;
 use common::encryption::MasterKeys;
 use consensus::rebuild::{Rebuild, StoppedMember};
+use install::local::layout::{Kind, installation_dir};
+use install::machine::local::{LocalMachine, StoppedMachine};
 use proto::error::ErrorCode;
+use role::backup_failure::to_failure;
 use serde_json::json;
 use service::backup::stored::{self, Backup, Verified};
 
-use super::failure::to_failure;
 use super::restore_store::{self, Request};
-use crate::local::layout::{Kind, installation_dir};
-use crate::machine::local::{LocalMachine, StoppedMachine};
 use crate::stopped::{Server, commit_rebuild, group_failure};
 
 /// Rebuilds the groups that have lost their metadata, or restores the keys of a key-value store

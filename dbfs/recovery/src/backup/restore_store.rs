@@ -20,10 +20,10 @@ use consensus::rebuild::BackupFile;
 use futures::{StreamExt, TryStreamExt};
 use kv::BackupEntry;
 use proto::error::ErrorCode;
+use role::backup_failure::to_failure;
 use serde_json::json;
 use service::backup::stored::{self, Backup, GroupCopy, StoreCopy};
 
-use super::failure::to_failure;
 use super::{keys, shard_file};
 
 /// The maximum number of concurrent writes, and the capacity of the queue of entries to write.

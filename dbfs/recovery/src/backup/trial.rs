@@ -18,12 +18,12 @@ use common::time::{Clock, WallTime};
 use common::units::ByteCount;
 use consensus::copied::StateCopy;
 use proto::error::ErrorCode;
+use role::backup_failure::to_failure;
 use rusqlite::Connection;
 use serde::Serialize;
 use service::backup::stored::{self, Backup, GroupCopy};
 use service::row;
 
-use super::failure::to_failure;
 use super::keys;
 
 /// Tests a backup by restoring it into a temporary directory, and shows what it holds. Contacts no server and no tier

@@ -7,8 +7,7 @@ use cli::output::console::Console;
 use cli::output::failure::Failure;
 use common::disk::parent;
 use common::encryption::{Cipher, MasterKeys, key_file};
-
-use crate::local::layout::InstallationDir;
+use install::local::layout::InstallationDir;
 
 /// The cipher of each encrypted directory.
 #[derive(Default)]

@@ -13,7 +13,7 @@ mod ciphers;
 mod sources;
 
 mod names;
-pub(crate) mod pre_release;
+mod pre_release;
 
 mod chunks;
 mod content;
@@ -89,7 +89,7 @@ BUCKET/.dbfs-snapshots, or to BUCKET/.dbfs-locked if they are locked.
 Examples:
   dbfs salvage /var/lib/dbfs /mnt/disk1 --to rescued   write rescued/BUCKET/PATH
   dbfs salvage old-data --to local:/                   copy files, trash and users into the profile 'local'")]
-pub(crate) struct Args {
+pub struct Args {
     /// Directories to search for the data of supernodes, nodes and disks
     #[arg(required = true, value_name = "DIR")]
     directories: Vec<PathBuf>,

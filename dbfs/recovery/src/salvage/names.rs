@@ -165,7 +165,7 @@ fn replay(mut state: StateCopy, logs: &[LogCopy], report: &Report) -> Result<Nam
     if state.position.level > machine.level().get() {
         return Err(unsupported(format!("it has feature level {}", state.position.level)));
     }
-    let usable = if state.position.format == pre_release::STATE_FORMAT {
+    let usable = if state.position.format == role::pre_release::STATE_FORMAT {
         pre_release::convert(&mut state.tables)
     } else {
         state.tables.transaction().and_then(|tx| machine.check(&tx))

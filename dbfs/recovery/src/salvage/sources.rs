@@ -12,6 +12,7 @@ use cli::output::console::Console;
 use cli::output::failure::{Exit, Failure};
 use common::disk::{is_full, parent};
 use common::encryption::{Cipher, MasterKeys};
+use consensus::copied::is_state_file;
 use proto::error::ErrorCode;
 use tempfile::TempDir;
 use walkdir::WalkDir;
@@ -90,12 +91,6 @@ fn is_in_shard(path: &Path) -> bool {
     let name = directory.file_name().unwrap_or_default().to_string_lossy();
     let is_numbered = name.split('-').map(|part| part.parse::<u64>().is_ok()).eq([true; 3]);
     is_numbered && parent(directory).ends_with("kv")
-}
-
-/// Whether `path` has the name of a state machine's file.
-pub(super) fn is_state_file(path: &Path) -> bool {
-    let generation = path.file_name().and_then(|name| name.to_str()?.strip_prefix("state-")?.strip_suffix(".db"));
-    generation.is_some_and(|number| number.parse::<u64>().is_ok())
 }
 
 /// A private temporary directory, which is deleted when dropped.

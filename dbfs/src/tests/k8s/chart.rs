@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Output};
 
 use dbfs_tests::skip;
+use install::k8s::init::release::Release;
 use serde_json::{Value, json};
 
 use super::pods::text;
 use super::secrets::named_secrets;
 use super::{command_of, documents, find_object, kustomize, repository};
-use crate::k8s::init::release::Release;
 
 const HA: &str = "--set=clusters.beta.replicas=3";
 const HOSTS: &str = "--set=expose.webHost=files.example.org,expose.s3Host=s3.example.org";
@@ -17,7 +17,7 @@ pub(super) const DRIVER_ONLY: &str =
     "--set=csi.enabled=true,external.endpoints={a:7001,b:7001},existingSecrets.ca=ca,existingSecrets.admin=admin";
 pub(super) const OPENSHIFT: &str = "--api-versions=security.openshift.io/v1";
 /// Uses the values that no overlay has, with names that YAML would read as numbers or booleans.
-pub(super) const EVERYTHING: &str = "--values=../../dbfs/src/k8s/tests/values.yaml --namespace=123";
+pub(super) const EVERYTHING: &str = "--values=../../dbfs/src/tests/k8s/values.yaml --namespace=123";
 
 /// Returns `None` if Helm is not installed. Helm gets no environment, so it knows no Kubernetes cluster.
 fn helm(arguments: &str) -> Option<Output> {
@@ -87,7 +87,7 @@ fn chart_equals_the_overlays() {
         ("openshift", format!("{HA} {OPENSHIFT}")),
         ("ingress", format!("{HA} {HOSTS},expose.type=ingress,expose.ingressClass=nginx")),
         ("gateway-api", format!("{HA} {HOSTS},expose.type=gatewayApi {listener}")),
-        ("../../dbfs/src/k8s/tests/overlay", format!("{HA},monitoring.enabled=true,backups.enabled=true")),
+        ("../../dbfs/src/tests/k8s/overlay", format!("{HA},monitoring.enabled=true,backups.enabled=true")),
     ] {
         let Some(built) = kustomize(overlay).map(comparable) else { return };
         let Some(rendered) = template(&format!("--no-hooks {values}")).map(comparable) else { return };
@@ -131,7 +131,7 @@ fn every_pod_has_valid_arguments_and_the_hook_provides_its_secrets() {
     for (values, groups) in [("", 2), (EVERYTHING, 3), (DRIVER_ONLY, 0), (&static_only, 0)] {
         let Some(all) = template(values) else { return };
         let input = &find_object(&all, "Job", "dbfs-init")["spec"]["template"]["metadata"]["annotations"];
-        common::config::parse::<crate::config::Config>(&text(&input["dbfs-config"])).unwrap();
+        common::config::parse::<role::config::Config>(&text(&input["dbfs-config"])).unwrap();
         let release: Release = common::config::parse(&text(&input["dbfs-release"])).unwrap();
         assert_eq!(release.groups.len(), groups);
         assert_eq!(all.iter().filter(|object| object["kind"] == "StatefulSet").count(), groups);

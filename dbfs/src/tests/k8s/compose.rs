@@ -5,12 +5,12 @@ use std::path::Path;
 
 use cli::options::Environment;
 use dbfs_tests::{Unavailable, skip_unavailable};
+use role::config;
 use serde_json::{Value, json};
 
 use super::pods::text;
 use super::{command_of, documents, repository};
 use crate::command_line::Command;
-use crate::config;
 
 /// A container's group membership settings.
 struct Member {

@@ -17,12 +17,12 @@ use std::process::Command as Program;
 use cli::options::Environment;
 use common::units::ByteCount;
 use dbfs_tests::skip;
+use install::k8s::manifests::{documents, encrypt, render, to_text};
+use install::local::layout::{Durability, Size};
+use role::config::{self, Config};
 use serde_json::Value;
 
-use super::manifests::{documents, encrypt, render, to_text};
 use crate::command_line::{self, Command};
-use crate::config::{self, Config};
-use crate::local::layout::{Durability, Size};
 use pods::{HOST, Pod, pods, text};
 
 const HA: Size = Size { supernodes: 3, clusters: 2, nodes: 3 };

@@ -1,4 +1,4 @@
-{{/* Describes the release for `dbfs k8s init`. dbfs/src/k8s/init/release.rs defines the format. */}}
+{{/* Describes the release for `dbfs k8s init`. dbfs/install/src/k8s/init/release.rs defines the format. */}}
 {{- define "dbfs.release" -}}
 {{- $existing := .Values.existingSecrets }}
 {{- $servers := not .Values.external.endpoints }}

@@ -3,7 +3,7 @@
 use dbfs_tests::until;
 
 use super::*;
-use crate::csi::state::Access;
+use crate::state::Access;
 
 const FUNCTIONS: &str =
     r#"beat() { echo '{"device":"0:1","uploaded_bytes":0,"metrics":{},"flushes":'$1',"has_failed":'${2:-false}'}'; }"#;

@@ -1,6 +1,6 @@
 //! `dbfs k8s init`: the Helm chart's hook before an installation, upgrade or rollback. It never changes a secret.
 
-pub(super) mod release;
+pub mod release;
 
 mod certificate;
 mod plan;
@@ -45,7 +45,7 @@ pub(super) async fn run(context: &Context, args: InitArgs) -> Result<(), Failure
     let release: Release = common::config::parse(&read(&args.release)?)
         .map_err(|reason| Failure::usage(format!("{}: {reason}", args.release.display())))?;
     if let Some(file) = &args.config {
-        crate::config::load(file, &context.environment, &[])?;
+        role::config::load(file, &context.environment, &[])?;
     }
     let api = Api::open(context, &args.account)?;
     let namespace = observe(&api, &release).await?;

@@ -6,16 +6,16 @@ use serde::{Deserialize, Serialize};
 
 /// Unknown fields are ignored, because the chart may be newer than the image.
 #[derive(Debug, Deserialize)]
-pub(in crate::k8s) struct Release {
-    pub(in crate::k8s) secrets: Vec<Secret>,
+pub struct Release {
+    pub secrets: Vec<Secret>,
     /// Empty if the release has only the CSI driver.
     #[serde(default)]
-    pub(in crate::k8s) groups: Vec<Group>,
+    pub groups: Vec<Group>,
 }
 
 #[derive(Debug, Deserialize)]
-pub(in crate::k8s) struct Secret {
-    pub(in crate::k8s) name: String,
+pub struct Secret {
+    pub name: String,
     pub(super) purpose: Purpose,
     /// The entries that the pods need. For the CA, the first is its certificate.
     pub(super) keys: Vec<String>,
@@ -44,7 +44,7 @@ impl Purpose {
 
 /// The StatefulSet of a Raft group.
 #[derive(Debug, Deserialize)]
-pub(in crate::k8s) struct Group {
+pub struct Group {
     pub(super) name: String,
     pub(super) replicas: u32,
     pub(super) claims: BTreeMap<String, Storage>,

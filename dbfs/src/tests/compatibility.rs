@@ -3,10 +3,10 @@
 use clap::CommandFactory;
 use dbfs_tests::check_released;
 use proto::error::ErrorCode;
+use role::config::Config;
 use serde_json::Value;
 
 use crate::command_line::CommandLine;
-use crate::config::Config;
 
 /// Lists every accepted spelling, so that an alias can stand in for a renamed command or flag.
 fn list_command(command: &clap::Command, path: &str, items: &mut Vec<String>) {

@@ -1,0 +1,3 @@
+//! The messages and services that are generated from `csi.proto`.
+
+include!("generated/csi.v1.rs");

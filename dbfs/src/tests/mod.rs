@@ -1,0 +1,4 @@
+//! The tests that need the whole command line.
+
+mod compatibility;
+mod k8s;
