@@ -1,5 +1,5 @@
-//! Checks the layers of the crates in [`CRATES`]: imports run downward, and top-level modules form no cycle. Also
-//! checks that the features of the supernode test no feature level.
+//! Checks the layers of the crates in [`CRATES`]: imports run downward, and top-level modules form no cycle. Those in
+//! [`UNLAYERED`] need only the latter. Also checks that the features of the supernode test no feature level.
 
 use std::collections::BTreeMap;
 
@@ -36,6 +36,18 @@ const MOUNT: Layers = Layers {
     above_features: &[&["filesystem", "calls", "lifecycle"], &["fuse"]],
 };
 
+/// The source folders of the crates whose top-level modules are all features.
+const UNLAYERED: [&str; 8] = [
+    "client/csi/src/",
+    "client/mount/command/src/",
+    "dbfs/diagnostics/src/",
+    "dbfs/import/src/",
+    "dbfs/install/src/",
+    "dbfs/recovery/src/",
+    "dbfs/role/src/",
+    "dbfs/src/",
+];
+
 /// The code that reads or requires the feature level of the supernodes.
 const LEVEL_TESTS: [&str; 3] = ["level_of_tables(", "group.level()", "confirm_level("];
 
@@ -71,7 +83,9 @@ impl Layers {
 
 pub(crate) fn check(tree: &Tree) -> Vec<String> {
     let graph = graph(&tree.files);
-    CRATES.iter().flat_map(|layers| check_imports(layers, &graph)).chain(check_levels(&tree.files)).collect()
+    let unlayered = UNLAYERED.map(|sources| Layers { sources, below_features: &[], above_features: &[] });
+    let crates = CRATES.iter().chain(&unlayered);
+    crates.flat_map(|layers| check_imports(layers, &graph)).chain(check_levels(&tree.files)).collect()
 }
 
 fn check_imports(layers: &Layers, graph: &Graph<'_>) -> Vec<String> {

@@ -10,8 +10,8 @@ const HEADER_FROM_LINES: usize = 120;
 const EMPTY_NAMES: [&str; 8] =
     ["utils.rs", "util.rs", "helpers.rs", "helper.rs", "misc.rs", "types.rs", "manager.rs", "common.rs"];
 
-/// The crates of this workspace that each crate may depend on, in layers.
-const EDGES: [(&str, &[&str]); 18] = [
+/// The crates of this workspace that each crate may depend on, in layers. It may also use what they may use.
+const EDGES: [(&str, &[&str]); 24] = [
     ("common", &[]),
     ("proto", &["common"]),
     ("server", &["common", "proto"]),
@@ -25,11 +25,17 @@ const EDGES: [(&str, &[&str]); 18] = [
     ("chunkserver", &["common", "proto", "server", "consensus", "service", "chunkstore", "kv", "s3_client"]),
     ("client", &["common", "proto"]),
     ("mount", &["common", "proto", "client"]),
-    ("csi", &["common"]),
     ("gateway", &["common", "proto", "server", "client"]),
     ("bench", &["common", "proto"]),
     ("cli", &["common", "proto", "client"]),
+    ("mount_command", &["server", "mount", "cli"]),
+    ("csi", &["mount_command"]),
     ("otlp", &["common"]),
+    ("role", &["supernode", "chunkserver", "gateway", "cli", "otlp"]),
+    ("install", &["role"]),
+    ("recovery", &["install"]),
+    ("import", &["s3_client", "gateway", "cli"]),
+    ("diagnostics", &["install", "csi", "bench"]),
 ];
 
 /// Words that code under `core/` must not contain.
@@ -103,17 +109,23 @@ fn forbidden_dependencies(file: &SourceFile) -> Vec<String> {
     let Some(owner) = package.filter(|_| file.path.ends_with("/Cargo.toml")) else {
         return Vec::new();
     };
-    let Some((_, allowed)) = EDGES.iter().find(|(name, _)| *name == owner.replace('-', "_")) else {
+    let owner = owner.replace('-', "_");
+    if EDGES.iter().all(|(name, _)| *name != owner) {
         return Vec::new();
-    };
+    }
     let section = file.text.split("[dev-dependencies]").next().unwrap_or_default();
     EDGES
         .iter()
         .map(|(name, _)| name)
-        .filter(|name| !allowed.contains(name))
+        .filter(|name| !may_depend_on(&owner, name))
         .filter(|name| section.lines().any(|line| line.starts_with(&format!("{name}.workspace"))))
         .map(|name| format!("{}: {owner} must not depend on {name}", file.path))
         .collect()
+}
+
+fn may_depend_on(owner: &str, dependency: &str) -> bool {
+    let mut allowed = EDGES.iter().filter(|(name, _)| *name == owner).flat_map(|(_, allowed)| allowed.iter());
+    allowed.any(|name| *name == dependency || may_depend_on(name, dependency))
 }
 
 fn impure_core(file: &SourceFile) -> Vec<String> {
@@ -159,4 +171,16 @@ fn findings(file: &SourceFile, applies: bool, bad: impl Fn(&str) -> bool, messag
         .filter(|(_, line)| bad(line))
         .map(|(number, _)| format!("{}:{number}: {message}", file.path))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn crate_may_use_only_the_crates_below_it() {
+        let text = "name = \"dbfs-install\"\ncommon.workspace = true\nrole.workspace = true\nrecovery.workspace = true";
+        let manifest = SourceFile { path: "install/Cargo.toml".to_owned(), text: text.to_owned() };
+        assert_eq!(forbidden_dependencies(&manifest), ["install/Cargo.toml: install must not depend on recovery"]);
+    }
 }
