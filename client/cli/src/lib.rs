@@ -29,6 +29,7 @@ mod transfer;
 
 pub use commands::bucket::deletion::purge as purge_bucket;
 pub use commands::bucket::options::parse_settings as parse_bucket_settings;
+pub use transfer::local_target::set_time_if;
 pub use transfer::remote::Remote;
 
 #[cfg(test)]

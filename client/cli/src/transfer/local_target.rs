@@ -138,19 +138,8 @@ impl LocalTarget {
 
     /// Sets the modification time of a directory. Does nothing if there is no directory at `path`.
     pub(crate) fn set_directory_time(&self, path: &Path, nanos: i64) -> Result<(), Failure> {
-        self.set_time_if(path, nanos, |found| found.is_dir() && attributes::modified_nanos(found) != Some(nanos))
-    }
-
-    /// Sets the modification time of the entry at `path`, if one exists and is accepted by `applies`.
-    fn set_time_if(&self, path: &Path, nanos: i64, applies: impl FnOnce(&Metadata) -> bool) -> Result<(), Failure> {
-        let set = self.pin(path).and_then(|pinned| match applies(&pinned.metadata()?) {
-            true => pinned.set_modified(nanos),
-            false => Ok(()),
-        });
-        match set {
-            Err(error) if !is_absent(&error) => Err(failure("cannot set the time of", path, &error)),
-            _ => Ok(()),
-        }
+        let differs = |found: &Metadata| found.is_dir() && attributes::modified_nanos(found) != Some(nanos);
+        set_time_if(path, self.pin(path), nanos, differs)
     }
 
     /// Removes a file, a link or an empty directory.
@@ -175,7 +164,7 @@ impl LocalTarget {
         let is_link = attributes::is_link(metadata);
         let is_copy = |found: &Metadata| found.is_file() || found.is_dir() || (is_link && found.is_symlink());
         if let Some(nanos) = attributes::stored_nanos(metadata).or(fallback_nanos)
-            && let Err(failure) = self.set_time_if(path, nanos, is_copy)
+            && let Err(failure) = set_time_if(path, self.pin(path), nanos, is_copy)
         {
             console.warn(&failure.message);
         }
@@ -324,6 +313,23 @@ impl Drop for LocalTarget {
 pub(crate) fn link_not_followed(link: &Path) -> Failure {
     let message = format!("{} is a symbolic link that could lead out of the destination", link.display());
     Failure::of(ErrorCode::LocalLink, message)
+}
+
+/// Sets the modification time of the entry `pinned`, if it exists and is accepted by `applies`. A failure names `path`.
+pub fn set_time_if(
+    path: &Path,
+    pinned: io::Result<PinnedPath>,
+    nanos: i64,
+    applies: impl FnOnce(&Metadata) -> bool,
+) -> Result<(), Failure> {
+    let set = pinned.and_then(|pinned| match applies(&pinned.metadata()?) {
+        true => pinned.set_modified(nanos),
+        false => Ok(()),
+    });
+    match set {
+        Err(error) if !is_absent(&error) => Err(failure("cannot set the time of", path, &error)),
+        _ => Ok(()),
+    }
 }
 
 fn failure(action: &str, path: &Path, error: &io::Error) -> Failure {

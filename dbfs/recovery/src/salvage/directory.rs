@@ -4,13 +4,14 @@
 //! the trash, is private. No symbolic link below the target is followed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::{self, Seek, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use cli::output::failure::Failure;
+use cli::set_time_if;
 use client::download::local_access;
 use client::pinned::PinnedPath;
 use common::disk::{create_directories, parent};
@@ -123,7 +124,8 @@ impl LocalDirectory {
             self.read_only.lock().push(local.clone());
         }
         self.withheld.lock().extend((withheld != 0).then(|| (local.clone(), withheld)));
-        restore_time(&pinned, entry)
+        let nanos = recorded_mtime_nanos(&entry.metadata);
+        nanos.map_or(Ok(()), |nanos| set_time_if(&local, Ok(pinned), nanos, Metadata::is_dir))
     }
 
     /// The permission bits that a new entry at `local` may have.
@@ -163,16 +165,12 @@ impl LocalDirectory {
         if let Some(millis) = entry.modified_millis {
             file.as_file().set_modified(SystemTime::UNIX_EPOCH + Duration::from_millis(millis)).map_err(fail)?;
         }
-        restore_time(&temporary, entry)?;
+        if let Some(nanos) = recorded_mtime_nanos(&entry.metadata) {
+            set_time_if(&local, Ok(beside(file.path())), nanos, Metadata::is_file)?;
+        }
         client::durable::sync(file.as_file(), &local).map_err(fail)?;
         temporary.rename_without_replacing(&pinned).map_err(fail)
     }
-}
-
-fn restore_time(local: &PinnedPath, entry: &Entry) -> Result<(), Failure> {
-    let stored = recorded_mtime_nanos(&entry.metadata);
-    let set = stored.map_or(Ok(()), |nanos| local.set_modified(nanos));
-    set.map_err(|error| Failure::local("cannot set the time of", local.path(), &error))
 }
 
 /// Resolves symbolic links and `..` in an absolute path that need not exist.
