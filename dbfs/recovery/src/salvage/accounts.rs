@@ -48,12 +48,12 @@ impl<'a> Accounts<'a> {
     pub(super) fn create(&self, granted: &GrantedPaths, merged: &[String]) -> Result<(), Failure> {
         let client = &self.target.client;
         let query = "SELECT name, password_hash, admin, enabled FROM users ORDER BY user_id";
-        let (users, has_all_users) = self.readable_rows::<UserRow>("users", query)?;
+        let (users, has_all_users) = self.checked_rows::<UserRow>("users", query)?;
         let copies = self.names.column_or("buckets", "copies", "2");
         let query = format!(
             "SELECT b.name, u.name, {copies} FROM buckets b JOIN users u ON user_id = owner ORDER BY bucket_id"
         );
-        let (mut buckets, has_all_buckets) = self.readable_rows::<(String, String, u32)>("buckets", &query)?;
+        let (mut buckets, has_all_buckets) = self.checked_rows::<(String, String, u32)>("buckets", &query)?;
         buckets.retain(|(name, ..)| !self.is_store(name));
         buckets.iter().try_for_each(|(name, owner, _)| self.check_owner(name, owner, &users))?;
         let mut different = namesakes::of_users(&users, self.target)?;
@@ -339,13 +339,12 @@ impl<'a> Accounts<'a> {
 
     /// Runs `query` if the source has `table`, and reports unreadable rows.
     fn rows<R: FromRow>(&self, table: &str, query: &str) -> Result<Vec<R>, Failure> {
-        Ok(self.readable_rows::<R>(table, query)?.0)
+        Ok(self.checked_rows::<R>(table, query)?.0)
     }
 
     /// Like [`Accounts::rows`], and tells whether every row was readable.
-    fn readable_rows<R: FromRow>(&self, table: &str, query: &str) -> Result<(Vec<R>, bool), Failure> {
-        let (rows, was_read) = self.names.readable_rows(query, ());
-        let is_complete = was_read || !self.names.has_table(table);
+    fn checked_rows<R: FromRow>(&self, table: &str, query: &str) -> Result<(Vec<R>, bool), Failure> {
+        let (rows, is_complete) = self.names.optional_rows(table, query, ());
         if !is_complete {
             self.report.record_loss(&format!("table {table}"), damaged("some rows are unreadable"))?;
         }

@@ -18,7 +18,7 @@ impl GrantedPaths {
         let mut granted = Self { paths: BTreeSet::new(), is_complete: true };
         for table in ["grants", "entry_grants"] {
             let query = format!("SELECT DISTINCT rtrim(prefix, '/') FROM {table} ORDER BY prefix");
-            let (texts, is_complete) = names.optional_rows::<String>(&query, ());
+            let (texts, is_complete) = names.optional_rows::<String>(table, &query, ());
             granted.paths.extend(texts.iter().filter_map(|text| text.parse::<RemotePath>().ok()));
             granted.is_complete &= is_complete;
         }

@@ -55,8 +55,8 @@ impl History {
     pub(super) fn read(tree: &Tree<'_>) -> Result<Self, Failure> {
         let query = "SELECT b.name, h.key, h.sequence, h.version_id, h.marker, h.versioned, h.wall_millis
                      FROM history h JOIN buckets b USING (bucket_id) ORDER BY h.version_id";
-        let (mut rows, is_complete) = tree.names.readable_rows::<Row>(query, ());
-        if !is_complete && tree.names.has_table("history") {
+        let (mut rows, is_complete) = tree.names.optional_rows::<Row>("history", query, ());
+        if !is_complete {
             tree.report.record_loss("/", damaged("a part of the history is unreadable"))?;
         }
         rows.sort_by_key(|row| row.sequence);

@@ -51,7 +51,8 @@ impl Names {
 
     /// Like [`Names::stores`], and tells whether every row was readable.
     pub(super) fn readable_stores(&self) -> (Vec<String>, bool) {
-        self.optional_rows("SELECT name FROM kv_stores JOIN buckets USING (bucket_id) ORDER BY store_id", ())
+        let query = "SELECT name FROM kv_stores JOIN buckets USING (bucket_id) ORDER BY store_id";
+        self.optional_rows("kv_stores", query, ())
     }
 
     /// Returns `column` if `table` has it, and otherwise the SQL value `default`. A column can be missing if damage
@@ -76,19 +77,23 @@ impl Names {
         (rows, is_complete)
     }
 
-    /// Like [`Names::readable_rows`], for a query that the source's feature level may not support. It then has no rows.
-    pub(super) fn optional_rows<R: FromRow>(&self, query: &str, parameters: impl Params + Copy) -> (Vec<R>, bool) {
-        if self.supports(query) { self.readable_rows(query, parameters) } else { (Vec::new(), true) }
+    /// Like [`Names::readable_rows`], for a `table` that the source's feature level may lack. It then has no rows.
+    pub(super) fn optional_rows<R: FromRow>(
+        &self,
+        table: &str,
+        query: &str,
+        parameters: impl Params + Copy,
+    ) -> (Vec<R>, bool) {
+        let (rows, was_read) = self.readable_rows(query, parameters);
+        (rows, was_read || !self.has_table(table))
     }
 
-    /// Like [`Names::optional_rows`], for any query. Returns `None` if a row is unreadable.
+    /// Returns the rows of any query, or `None` if one is unreadable. A query whose tables or columns the source's
+    /// feature level lacks has no rows.
     pub(super) fn all_rows<R: FromRow>(&self, query: &str, parameters: impl Params) -> Option<Vec<R>> {
-        if self.supports(query) { row::all(self.tables(), query, parameters).ok() } else { Some(Vec::new()) }
-    }
-
-    /// Whether the tables and columns of `query` exist. Reads no row, so damage does not change the answer.
-    fn supports(&self, query: &str) -> bool {
-        self.tables().prepare_cached(query).is_ok()
+        // Preparing a query reads no row, so damaged rows do not make it fail.
+        let is_supported = self.tables().prepare_cached(query).is_ok();
+        if is_supported { row::all(self.tables(), query, parameters).ok() } else { Some(Vec::new()) }
     }
 }
 

@@ -40,7 +40,8 @@ pub(super) fn of_users(users: &[UserRow], target: &Installation) -> Result<Vec<S
 /// The source's groups, as `group:NAME`, whose name has further members or rights in the target. An unreadable
 /// group may have any name, and unreadable members and grants count as further ones.
 pub(super) fn of_groups(names: &Names, target: &Installation) -> Result<Vec<String>, Failure> {
-    let (groups, is_complete) = names.optional_rows::<String>("SELECT name FROM user_groups ORDER BY name", ());
+    let query = "SELECT name FROM user_groups ORDER BY name";
+    let (groups, is_complete) = names.optional_rows::<String>("user_groups", query, ());
     if groups.is_empty() && is_complete {
         return Ok(Vec::new());
     }

@@ -49,8 +49,8 @@ pub(super) fn files(
 ) -> Result<Vec<Item>, Failure> {
     let query = "SELECT snapshot_id, s.name, b.name, directory_id FROM snapshots s JOIN buckets b USING (bucket_id)
                  WHERE s.name IS NOT NULL ORDER BY snapshot_id";
-    let (snapshots, is_complete) = tree.names.readable_rows::<Snapshot>(query, ());
-    if !is_complete && tree.names.has_table("snapshots") {
+    let (snapshots, is_complete) = tree.names.optional_rows::<Snapshot>("snapshots", query, ());
+    if !is_complete {
         tree.report.record_loss("/", damaged("a part of the list of snapshots is unreadable"))?;
     }
     let mut walk = Walk { tree, directories: BTreeMap::new(), versions: known, found: Vec::new() };

@@ -167,8 +167,8 @@ impl<'a> Tree<'a> {
     /// The earlier versions of all files, without delete markers and directory markers.
     pub(super) fn history(&self) -> Result<Vec<Item>, Failure> {
         let query = "SELECT version_id, name, key FROM history JOIN buckets USING (bucket_id) WHERE NOT marker ORDER BY version_id";
-        let (rows, is_complete) = self.names.readable_rows::<(VersionId, String, String)>(query, ());
-        if !is_complete && self.names.has_table("history") {
+        let (rows, is_complete) = self.names.optional_rows::<(VersionId, String, String)>("history", query, ());
+        if !is_complete {
             self.report.record_loss("/", damaged("a part of the history is unreadable"))?;
         }
         let mut items = Vec::new();
@@ -211,8 +211,8 @@ impl<'a> Tree<'a> {
                 let metadata = self.directory_metadata(id, &path, origin)?;
                 visit(Entry { metadata, ..Entry::bare(path.clone(), None, origin) })?;
             }
-            let aliases = "SELECT name, rest FROM aliases WHERE directory_id = ?1 ORDER BY rest";
-            let (aliases, has_all_aliases) = self.names.optional_rows::<(String, String)>(aliases, [sql(id)]);
+            let query = "SELECT name, rest FROM aliases WHERE directory_id = ?1 ORDER BY rest";
+            let (aliases, has_all_aliases) = self.names.optional_rows::<(String, String)>("aliases", query, [sql(id)]);
             let mut aliases = BTreeMap::from_iter(aliases);
             let (mut linked, has_all_links) = self.linked_files(id);
             if id != ROOT && !(has_all_aliases && has_all_links) {
@@ -261,7 +261,7 @@ impl<'a> Tree<'a> {
         let query = "SELECT name, number, file_id FROM file_names n WHERE directory_id = ?1 AND EXISTS (
                          SELECT 1 FROM file_names WHERE (number, bucket_id, file_id) = (n.number, n.bucket_id, n.file_id)
                          AND own_number != n.own_number) ORDER BY name";
-        let (rows, is_complete) = self.names.optional_rows::<(String, u64, u64)>(query, [sql(directory)]);
+        let (rows, is_complete) = self.names.optional_rows::<(String, u64, u64)>("file_names", query, [sql(directory)]);
         (rows.into_iter().map(|(name, number, file)| (name, (number, file))).collect(), is_complete)
     }
 
