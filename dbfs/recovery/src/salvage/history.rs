@@ -176,7 +176,8 @@ impl Importer<'_> {
 
     /// Returns true if the copy of a current version is the latest version of `key` in the target.
     fn copy_file(&self, key: &Key, versions: &mut KeyVersions, entry: &Entry) -> Result<bool, Failure> {
-        let (Some(content), report) = (&entry.content, self.copier.report) else { return Ok(false) };
+        let Some(content) = &entry.content else { return Ok(false) };
+        let report = self.copier.report;
         let etag = etag(Some(&entry.attributes), content.digest_of_parts().bytes());
         let version = Version::marker(&key.name, entry.number, &entry.attributes, entry.modified_millis.unwrap_or(0))
             .with_content(content.size(), etag, entry.origin == Origin::Tree);
