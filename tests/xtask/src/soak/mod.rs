@@ -59,7 +59,7 @@ const RUNS: [Run; 17] = [
     Run::once("torture", "--test real", "--include-ignored --nocapture a_plan_of_"),
     Run::once("cuts", "--test real", "--ignored --nocapture every_cut_of_"),
     Run::once("simulation", "--test simulation", "--ignored --nocapture new_seeds_"),
-    Run::repeated("fuzz", "--lib --bins", "fuzz::", &[("DBFS_FUZZ_SECONDS", "10")]),
+    Run::repeated("fuzz", "--lib", "fuzz::", &[("DBFS_FUZZ_SECONDS", "10")]),
     Run::repeated("properties", "--lib", "", &[]),
     Run::repeated("interfaces", "--test real", "--include-ignored interfaces_agree import::", &[]),
     Run::repeated(
