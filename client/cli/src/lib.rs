@@ -103,7 +103,7 @@ pub enum Command {
     Share(share::Args),
     Audit(audit::Args),
     Apply(apply::Args),
-    /// Parsed by the `dbfs` crate, which adds the subcommand that writes the files of new nodes.
+    /// Parsed by the crate `install`, which adds the subcommand that writes the files of new nodes.
     #[command(skip)]
     Cluster(cluster::Verb),
     /// Parsed by the `dbfs` crate, which adds the subcommands that run on the node's own machine.
