@@ -14,6 +14,7 @@ use proto::backup::v1::backups_server::BackupsServer;
 use proto::buckets::v1::buckets_server::BucketsServer;
 use proto::changes::v1::changes_server::ChangesServer;
 use proto::control::GroupClient;
+use proto::error::ErrorCode;
 use proto::gateway::v1::gateways_server::GatewaysServer;
 use proto::kv::v1::stores_server::StoresServer;
 use proto::loss::v1::losses_server::LossesServer;
@@ -118,6 +119,8 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
     match Box::pin(succession::fence_if_replaced(Arc::clone(&context))).await {
         Ok(Step::Done) => return process.run_until_shutdown(Ok(())).await,
         Ok(_) => {}
+        // Tables below the floor are raised only once the port is served. The loop "succession" asks then.
+        Err(error) if error.code == ErrorCode::Starting => {}
         Err(error) => tracing::warn!(%error, "cannot ask the clusters whether the supernodes were rebuilt"),
     }
     process.serve(listener, tls.clone(), routes(&context))?;

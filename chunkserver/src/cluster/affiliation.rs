@@ -79,8 +79,17 @@ impl Cluster {
     }
 
     pub(crate) async fn ticket_rules_request(&self) -> Result<TicketRulesRequest, RpcError> {
+        // A node needs the rules to serve chunks, even while it waits for its first copy of the tables.
+        let affiliation = match self.group.level() == consensus::FeatureLevel::FIRST {
+            true => Affiliation {
+                names_timeline: self.names.timeline(),
+                cluster_timeline: self.group.timeline().get(),
+                ..Affiliation::default()
+            },
+            false => self.affiliation().await?,
+        };
         Ok(TicketRulesRequest {
-            affiliation: Some(self.affiliation().await?),
+            affiliation: Some(affiliation),
             cluster: self.config.cluster.clone(),
             cluster_id: self.cluster_id().bytes().to_vec().into(),
             revocations_known: self.names.revocations_known(),

@@ -53,6 +53,17 @@ pub enum Error {
         /// The group's current level.
         level: FeatureLevel,
     },
+    /// This member's tables are below [`Machine::FLOOR`](crate::Machine::FLOOR). Nothing was proposed.
+    #[error(
+        "this server's metadata is at feature level {level}, and must reach level {floor} first: if that lasts, start \
+         a majority of its group's voters, and upgrade or stop the members that run an earlier release"
+    )]
+    BelowFloor {
+        /// The level of the tables.
+        level: FeatureLevel,
+        /// The lowest level at which this build serves.
+        floor: FeatureLevel,
+    },
     /// The disk that holds a voter's log is nearly full. Nothing was proposed.
     #[error(
         "the metadata disk of member {node} ({name}) is nearly full: free space on that disk, or delete files from DBFS"
@@ -132,7 +143,7 @@ impl Error {
         match self {
             Error::NotLeader { .. } => Kind::NotLeader,
             Error::Busy => Kind::Busy,
-            Error::Retry { .. } | Error::OutcomeUnknown | Error::Closed => Kind::Retry,
+            Error::Retry { .. } | Error::BelowFloor { .. } | Error::OutcomeUnknown | Error::Closed => Kind::Retry,
             Error::Stale { .. } => Kind::Stale,
             Error::TooLarge { .. } | Error::Level { .. } | Error::Settings { .. } | Error::Query { .. } => {
                 Kind::Invalid

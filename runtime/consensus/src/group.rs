@@ -214,9 +214,9 @@ impl<M: Machine> Group<M> {
     /// member. Dropping the future does not cancel the command.
     ///
     /// # Errors
-    /// After [`Error::NotLeader`], [`Error::Busy`], [`Error::Retry`], [`Error::Full`], [`Error::TooLarge`] or
-    /// [`Error::Level`], the command was not proposed. After [`Error::OutcomeUnknown`], the command may have been
-    /// applied, or may be applied later.
+    /// After [`Error::NotLeader`], [`Error::Busy`], [`Error::Retry`], [`Error::Full`], [`Error::TooLarge`],
+    /// [`Error::BelowFloor`] or [`Error::Level`], the command was not proposed. After [`Error::OutcomeUnknown`], the
+    /// command may have been applied, or may be applied later.
     pub async fn propose(&self, command: M::Command) -> Result<M::Reply, Error> {
         self.submit(None, &command).await
     }
@@ -262,6 +262,7 @@ impl<M: Machine> Group<M> {
 
     async fn submit(&self, epoch: Option<Epoch>, command: &M::Command) -> Result<M::Reply, Error> {
         self.inner.proposer.leadership()?;
+        self.check_floor()?;
         self.check_level(M::level_of(command))?;
         self.check_space_for(M::space_use(command))?;
         let bytes = command.encoded_len();
@@ -377,7 +378,7 @@ impl<M: Machine> Group<M> {
 
     /// Returns just the [`GroupStatus::epoch`] field. It is cheap enough to call for every request.
     pub fn epoch(&self) -> Option<Epoch> {
-        self.inner.proposer.member_view.epoch()
+        self.inner.proposer.member_view.serving_epoch()
     }
 
     /// If this member is the leader, ends its epoch and begins a new one. Call this when the caller's leader tasks have
@@ -392,9 +393,10 @@ impl<M: Machine> Group<M> {
         self.inner.proposer.member_view.other_leader()
     }
 
-    /// Whether the group has a quorum, as far as this member knows: a command proposed now would be committed.
+    /// Whether the group has a quorum, as far as this member knows: a command proposed now would be committed. False
+    /// below [`Machine::FLOOR`].
     pub fn sees_quorum(&self) -> bool {
-        self.inner.proposer.member_view.sees_quorum()
+        self.inner.proposer.member_view.sees_quorum() && self.check_floor().is_ok()
     }
 
     /// The reachability of each member, as the leader sees it; empty if this member is not the leader.

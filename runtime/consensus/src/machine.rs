@@ -17,6 +17,11 @@ pub trait Machine: Send + 'static {
     /// The reply to the proposer. Refusals are replies too.
     type Reply: prost::Message + Default + Clone + Send + Sync + 'static;
 
+    /// The level of the previous release, and the lowest at which the layer serves. While its tables are below it, a
+    /// member takes part in Raft and applies its log, but has no epoch, and refuses queries and proposals with
+    /// [`crate::Error::BelowFloor`]. Only the methods of this trait therefore see such tables.
+    const FLOOR: FeatureLevel = FeatureLevel::FIRST;
+
     /// The feature level from which the members compare their histories and their tables; `None` if they never do.
     const HISTORY_LEVEL: Option<FeatureLevel> = None;
 

@@ -129,8 +129,8 @@ pub struct GroupStatus {
     /// The leader; `None` if this member knows none.
     pub leader: Option<Member>,
     /// The epoch of this member's leadership. `Some` only if this member is the leader, has applied its `LeaderStarted`
-    /// entry, and has recently heard from a quorum. The leader's orders to nodes carry this epoch, and receivers refuse
-    /// any other.
+    /// entry, has recently heard from a quorum, and has reached [`Machine::FLOOR`](crate::Machine::FLOOR). The leader's
+    /// orders to nodes carry this epoch, and receivers refuse any other.
     pub epoch: Option<Epoch>,
     /// The index of the last log entry applied on this member.
     pub applied: LogIndex,

@@ -16,7 +16,7 @@ use common::random::Random;
 use common::retry::{Backoff, Schedule};
 use common::task;
 use common::time::Clock;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
@@ -134,10 +134,11 @@ impl PeriodicLoop {
         }
     }
 
-    /// Counts a step. Logs when the loop starts failing, when the failure gets worse, and when the loop recovers.
+    /// Counts a step. Logs when the loop starts failing, when the failure gets worse, and when the loop recovers. A
+    /// server that is still starting is no failure.
     fn record(&mut self, outcome: Result<Step, RpcError>) -> Result<Step, RpcError> {
-        if outcome == Ok(Step::NotYet) {
-            return outcome;
+        if outcome == Ok(Step::NotYet) || outcome.as_ref().is_err_and(|error| error.code == ErrorCode::Starting) {
+            return Ok(Step::NotYet);
         }
         let (name, before) = (self.name, self.failure);
         self.metrics.record_step(name, outcome.as_ref().err().map(|error| error.kind), self.clock.wall());
@@ -238,6 +239,7 @@ mod tests {
             (Err(full()), Failure::Lasting),
             (Err(busy()), Failure::Lasting),
             (Ok(Step::Idle), Failure::None),
+            (Err(RpcError::new(Kind::Retry, ErrorCode::Starting, "starting")), Failure::None),
         ] {
             let _ = one.record(outcome);
             assert_eq!(one.failure, expected);

@@ -28,6 +28,7 @@ impl<M: Machine> Server for InspectService<M> {
                 unreachable_members: unreachable.iter().map(|node| node.get()).collect(),
                 feature_level: status.level.get(),
                 feature_level_known: status.member(status.node_id).map_or(0, |own| own.level.get()),
+                not_serving_because: group.check_floor().err().map(|error| error.to_string()).unwrap_or_default(),
                 wall_time_millis: clock.wall().as_millis(),
                 master_key_id: group.master_keys().map(|keys| keys.current().to_string()).unwrap_or_default(),
             })

@@ -68,6 +68,10 @@ fn check_versions(answers: &[Answer<'_>]) -> Option<Finding> {
 fn check_levels(answers: &[Answer<'_>]) -> Option<Finding> {
     let replies = || answers.iter().map(|answer| (&answer.reply, answer.server));
     replies().next()?;
+    if let Some((reply, server)) = replies().find(|(reply, _)| !reply.not_serving_because.is_empty()) {
+        let text = format!("{server} does not serve: {}", human::plain(&reply.not_serving_because));
+        return Some(Finding::problem(text, "see the log of its group's leader"));
+    }
     let waiting = replies().filter(|(reply, _)| reply.feature_level < reply.feature_level_known);
     let waiting = list(
         waiting.map(|(reply, server)| (format!("{} of {}", reply.feature_level, reply.feature_level_known), server)),
@@ -147,5 +151,7 @@ mod tests {
         assert_eq!(check_levels(&[same()]).unwrap().state, State::Ok);
         let waiting = check_levels(&[same(), answer(|reply| reply.feature_level_known = 3)]).unwrap();
         assert!(waiting.state == State::Hint && waiting.text.ends_with("2 of 3 (a1)"), "{waiting:?}");
+        let stuck = check_levels(&[same(), answer(|reply| reply.not_serving_because = "why".to_owned())]).unwrap();
+        assert!(stuck.state == State::Problem && stuck.text == "a1 does not serve: why", "{stuck:?}");
     }
 }

@@ -26,6 +26,7 @@ pub(crate) async fn run(
     let mut fatal_told = false;
     loop {
         let now = member_view.status();
+        let is_below_floor = now.level < member_view.state.floor;
         status.send_if_modified(|current| {
             let changed = *current != now;
             if changed {
@@ -46,6 +47,7 @@ pub(crate) async fn run(
             // The senders of both channels live as long as `member_view`.
             _ = members.changed() => {}
             _ = leading.changed() => {}
+            () = member_view.state.wait_for_floor(), if is_below_floor => {}
             () = member_view.health.failed(), if !fatal_told => fatal_told = true,
             () = clock.tick(PERIOD) => {}
         }

@@ -1,4 +1,6 @@
 //! The read methods of a [`Group`]. They differ in freshness and in whether they run as short queries or as scans.
+//!
+//! Invariant: no query sees tables below [`Machine::FLOOR`]. It fails with [`Error::BelowFloor`] instead.
 
 use common::ids::{Epoch, LogIndex};
 use futures::TryFutureExt;
@@ -23,6 +25,14 @@ enum Freshness {
 }
 
 impl<M: Machine> Group<M> {
+    /// Checks that this member's tables have reached [`Machine::FLOOR`].
+    ///
+    /// # Errors
+    /// [`Error::BelowFloor`].
+    pub fn check_floor(&self) -> Result<(), Error> {
+        self.inner.state.shared.check_floor()
+    }
+
     /// Runs `query` as a linearizable read, on any member. The query sees every command that any member acknowledged
     /// before this call. It costs one round of heartbeats, which all waiting reads share.
     ///
@@ -68,10 +78,11 @@ impl<M: Machine> Group<M> {
             position.wait_for(|applied| applied.index().get() >= index || simulation::has_bug(Bug::EarlyRead));
         let limit = self.inner.settings.timings.read_timeout + self.delay_allowance();
         match self.inner.settings.clock.timeout(limit, applied).await {
-            Some(Ok(_)) => Ok(()),
-            Some(Err(_)) => Err(self.stopped_error()),
-            None => Err(Error::retry("this member lags behind")),
+            Some(Ok(_)) => {}
+            Some(Err(_)) => return Err(self.stopped_error()),
+            None => return Err(Error::retry("this member lags behind")),
         }
+        self.check_floor()
     }
 
     /// Runs `query` on the state that this member has applied, without asking the leader. The result includes every
@@ -132,8 +143,9 @@ impl<M: Machine> Group<M> {
         query: AnyQuery,
     ) -> BoxFuture<'_, Result<AnyResult, Error>> {
         Box::pin(async move {
-            if freshness == Freshness::Linearizable {
-                self.barrier().await?;
+            match freshness {
+                Freshness::Linearizable => self.barrier().await?,
+                Freshness::Applied | Freshness::Lagging => self.check_floor()?,
             }
             match freshness {
                 Freshness::Linearizable | Freshness::Applied => self.inner.state.shared.query(kind, query).await,

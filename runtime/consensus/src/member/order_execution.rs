@@ -146,8 +146,7 @@ pub(crate) fn hand_over<'a>(
     to: Option<u64>,
 ) -> BoxFuture<'a, bool> {
     Box::pin(async move {
-        let own = proposer.member_view.status();
-        if own.role != Role::Leader || own.epoch.is_none() {
+        if proposer.member_view.epoch().is_none() {
             return false;
         }
         let clock = &proposer.clock;

@@ -136,6 +136,11 @@ impl MemberView {
         (in_force && self.health.check().is_ok() && self.has_quorum()).then_some(leading.epoch)
     }
 
+    /// The epoch that the layer sees. Below the floor there is none, so the layer's leader starts no work.
+    pub(crate) fn serving_epoch(&self) -> Option<Epoch> {
+        self.epoch().filter(|_| self.state.check_floor().is_ok())
+    }
+
     /// Whether the group has a quorum, as far as this member knows. True if this member is the leader and has a quorum,
     /// or if the cluster time received from a leader is advancing. False if this member has a stalled disk.
     pub(crate) fn sees_quorum(&self) -> bool {
@@ -260,7 +265,7 @@ impl MemberView {
             role,
             term,
             leader,
-            epoch: self.epoch(),
+            epoch: self.serving_epoch(),
             applied,
             level,
             wal_bytes: self.state.wal_bytes.load(std::sync::atomic::Ordering::Relaxed),

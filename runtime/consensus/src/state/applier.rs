@@ -431,6 +431,9 @@ impl<M: Machine> Batch<'_, M> {
             true => shared.position.borrow().changed,
             false => last_entry(self.position),
         };
+        if shared.position.borrow().level.get() != self.position.level {
+            shared.writer_lane.end_lag();
+        }
         shared.position.send_replace(AppliedPosition {
             log_id: self.position.applied.map(engine::log_id),
             time: ClusterTime::from_millis(self.position.cluster_time),

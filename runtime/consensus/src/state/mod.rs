@@ -135,6 +135,7 @@ impl StateMachine {
             wal_bytes: AtomicU64::new(0),
             free_pages: FreePages::default(),
             limits: settings.limits,
+            floor: M::FLOOR,
             members: watch::Sender::new(members),
             fingerprints: Mutex::default(),
             divergences: watch::Sender::default(),

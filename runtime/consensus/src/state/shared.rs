@@ -48,6 +48,8 @@ pub(crate) struct Shared {
     pub(crate) wal_bytes: AtomicU64,
     pub(crate) free_pages: FreePages,
     pub(super) limits: Limits,
+    /// See [`crate::Machine::FLOOR`].
+    pub(crate) floor: FeatureLevel,
     /// The committed members, by id.
     pub(crate) members: watch::Sender<Arc<[MemberRow]>>,
     /// Guards the history of the applied entries. It is never behind `position`.
@@ -86,6 +88,17 @@ impl AppliedPosition {
 }
 
 impl Shared {
+    /// Fails while the tables are below the floor. Levels never fall, so every later query sees the floor.
+    pub(crate) fn check_floor(&self) -> Result<(), Error> {
+        let level = self.position.borrow().level;
+        if level < self.floor { Err(Error::BelowFloor { level, floor: self.floor }) } else { Ok(()) }
+    }
+
+    pub(crate) async fn wait_for_floor(&self) {
+        // Never an error: `self` has the sender.
+        let _ = self.position.subscribe().wait_for(|position| position.level >= self.floor).await;
+    }
+
     pub(crate) fn mark(&self) -> Option<HistoryMark> {
         self.fingerprints.lock().mark()
     }

@@ -51,6 +51,11 @@ impl WriterLane {
         *self.may_lag_until.lock() = self.clock.now() + LAG_MAX;
     }
 
+    /// Makes all further queries see the open transaction.
+    pub(super) fn end_lag(&self) {
+        *self.may_lag_until.lock() = Instant::default();
+    }
+
     /// Whether the open transaction is recent, and no query has seen it.
     pub(super) fn may_lag(&self) -> bool {
         self.clock.now() < *self.may_lag_until.lock()
@@ -62,7 +67,7 @@ impl WriterLane {
     /// The query changed rows, or SQLite rolled the transaction back, as it may after an I/O error. The member must
     /// then fail. `PRAGMA query_only` cannot prevent the former, because setting it discards all prepared statements.
     pub(super) fn run<T>(&self, connection: &Connection, query: impl FnOnce() -> T) -> io::Result<Option<T>> {
-        *self.may_lag_until.lock() = Instant::default();
+        self.end_lag();
         let write_state = || (connection.total_changes(), connection.is_autocommit());
         let before = write_state();
         let begun = self.clock.now();

@@ -320,6 +320,10 @@ impl RaftRpc for RaftService {
         self.gate.peers.identity.check_timeline(envelope)?;
         let nonce =
             JoinNonce::try_from(request.nonce.as_ref()).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        if request.unencrypted && self.state.files.cipher().is_active() {
+            // The layer cannot read its rule about encryption from tables below the floor.
+            self.state.check_floor().map_err(status)?;
+        }
         if request.unencrypted && self.gate.peers.requires_encryption.load(Ordering::Relaxed) {
             self.peer_requests.leading().map_err(status)?;
             return Err(Status::failed_precondition(format!("{}: {}", no_key::NODE, no_key::REMEDY)));
