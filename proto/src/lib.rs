@@ -38,6 +38,7 @@ macro_rules! generated {
 pub const SUPERNODES: &str = "supernodes";
 
 pub mod error;
+pub mod release;
 
 pub mod ticket;
 

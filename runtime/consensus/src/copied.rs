@@ -235,10 +235,10 @@ impl StateCopy {
                 position.history.get_or_insert_default();
                 records::apply(machine, &tx, &mut position, &Membership::default(), id.index, step).map_err(failure)?;
             }
-            Some(Kind::RaiseLevel(raise)) if raise.level > machine.level().get() => {
+            Some(Kind::RaiseLevel(raise) | Kind::ForceLevel(raise)) if raise.level > machine.level().get() => {
                 return Err(schema::newer_build_error(format!("feature level {} needs a newer build", raise.level)));
             }
-            Some(Kind::RaiseLevel(raise)) => {
+            Some(Kind::RaiseLevel(raise) | Kind::ForceLevel(raise)) => {
                 migrate(machine, &tx, &mut position, FeatureLevel::new(raise.level)).map_err(failure)?;
             }
             _ => {}

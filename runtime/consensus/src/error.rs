@@ -106,6 +106,12 @@ pub enum Error {
         /// The reason that the group gave.
         reason: String,
     },
+    /// A voter of the group runs a program from before the previous release. That program can still open the directory.
+    #[error("{reason}")]
+    OldVoter {
+        /// The voter, its release and the remedy.
+        reason: String,
+    },
     /// The group has retired this member permanently.
     #[error("{refusal}")]
     Retired {
@@ -145,9 +151,11 @@ impl Error {
             Error::Busy => Kind::Busy,
             Error::Retry { .. } | Error::BelowFloor { .. } | Error::OutcomeUnknown | Error::Closed => Kind::Retry,
             Error::Stale { .. } => Kind::Stale,
-            Error::TooLarge { .. } | Error::Level { .. } | Error::Settings { .. } | Error::Query { .. } => {
-                Kind::Invalid
-            }
+            Error::TooLarge { .. }
+            | Error::Level { .. }
+            | Error::Settings { .. }
+            | Error::OldVoter { .. }
+            | Error::Query { .. } => Kind::Invalid,
             Error::Full { .. } => Kind::Full,
             Error::Order { .. } => Kind::Conflict,
             Error::Refused { .. } => Kind::Denied,

@@ -26,6 +26,7 @@ pub fn group_error(error: &Error) -> RpcError {
         | Error::Encryption(_)
         | Error::Settings { .. }
         | Error::Refused { .. }
+        | Error::OldVoter { .. }
         | Error::Retired { .. }
         | Error::Fatal { .. } => {
             tracing::error!(%error, "the group failed a request");

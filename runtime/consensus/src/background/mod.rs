@@ -8,7 +8,7 @@
 //! | `leadership` | on each leader change | the leader | commits `LeaderStarted` |
 //! | `idle_time` | `timings.tick / 4` | the leader | advances cluster time; commits `Tick` unless the group is quiet |
 //! | `voters` | 500 ms | the leader | adds, promotes, replaces and removes members |
-//! | `levels` | 1 s | the leader | raises the feature level once all members know a higher one |
+//! | `levels` | 1 s, and on each change | every member | raises the level; stops this member beside an old voter |
 //! | `presence` | 1 s | every member | announces this member's record; learns the addresses of others |
 //! | `fencing` | 2 s | every member | stops this member if the group was rebuilt without it, or if it has diverged |
 //! | `divergences` | 500 ms | the leader | commits `BeginEra`, and records the members with another history |

@@ -65,7 +65,7 @@ pub(super) fn spawn_loops(
     spawn(loops, idle_time::run(proposer.clone()));
     spawn(loops, ticks::run(proposer.clone(), roles, timings));
     spawn(loops, voters::run(proposer.clone(), Arc::clone(&started.space)));
-    spawn(loops, levels::run(proposer.clone(), settings.record.level));
+    spawn(loops, levels::run(settings.clone(), proposer.clone(), Arc::clone(&started.peers)));
     spawn(loops, presence.run());
     spawn(loops, fencing::run(settings.clone(), Arc::clone(&proposer.member_view), Arc::clone(&started.peers)));
     spawn(loops, maintenance.run());

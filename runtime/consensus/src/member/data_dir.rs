@@ -17,6 +17,7 @@ use crate::error::Error;
 use crate::member::conversion::{database_files, encrypt_files};
 use crate::schema::{self, ENCRYPTED_IDENTITY_FORMAT, IDENTITY_FORMAT, Identity, Stage};
 use crate::state::remove_if_exists;
+use crate::vfs::guard::unblock_wal_index;
 
 const LOCK: &str = "lock";
 const IDENTITY: &str = "identity";
@@ -105,6 +106,11 @@ impl DataDir {
         }
         encrypt_files(&self.path, &self.cipher)
             .map_err(|error| refusal(&self.path, format!("its databases cannot be encrypted: {error}")))
+    }
+
+    /// Lets an earlier release open the encrypted databases that this process has only read. None may be open.
+    pub(crate) fn release_to_earlier_programs(&self) {
+        database_files(&self.path).unwrap_or_default().iter().for_each(|path| unblock_wal_index(path));
     }
 
     pub(crate) fn has_databases(&self) -> bool {

@@ -6,6 +6,7 @@ pub(crate) mod data_dir;
 pub(crate) mod fence;
 pub(crate) mod founding;
 pub(crate) mod integrity;
+pub(crate) mod old_voters;
 pub(crate) mod own_key;
 pub(crate) mod quarantine;
 pub(crate) mod restore;

@@ -36,13 +36,14 @@ use crate::cluster_time::Timekeeper;
 use crate::error::Error;
 use crate::liveness::Liveness;
 use crate::log::LogStore;
-use crate::machine::Machine;
+use crate::machine::{FeatureLevel, Machine};
 use crate::member::data_dir::{DataDir, damage_refusal, refusal};
 use crate::member::duplicate_identity;
 use crate::member::fence;
 use crate::member::founding::{find_group, peer_addresses};
 use crate::member::health::Health;
 use crate::member::integrity;
+use crate::member::old_voters;
 use crate::member::own_key::OwnKey;
 use crate::member::quarantine;
 use crate::member::space::MemberSpace;
@@ -83,7 +84,7 @@ pub(crate) struct StartedMember {
 }
 
 pub(crate) async fn start<M: Machine>(settings: &Settings, machine: M) -> Result<StartedMember, Error> {
-    let identified = identify(settings).await?;
+    let identified = identify(settings, M::FLOOR).await?;
     let health = Health::new();
     let known = KnownFormats {
         read_command: |body| schema::decode_command::<M::Command>(body).map(drop),
@@ -104,7 +105,7 @@ struct IdentifiedMember {
 
 /// Locks the directory and returns this member's identity. If there is no identity yet, first founds or joins the
 /// group. The future is boxed for the same reason as in [`run`].
-fn identify(settings: &Settings) -> BoxFuture<'_, Result<IdentifiedMember, Error>> {
+fn identify(settings: &Settings, floor: FeatureLevel) -> BoxFuture<'_, Result<IdentifiedMember, Error>> {
     Box::pin(async move {
         let mut directory = DataDir::lock(&settings.directory, settings.keys.as_ref())?;
         let known = directory.identity(&settings.label)?;
@@ -138,7 +139,7 @@ fn identify(settings: &Settings) -> BoxFuture<'_, Result<IdentifiedMember, Error
             Stage::Member => match find_loss(&directory, &identity) {
                 Ok(None) => match fence::check_startup(settings, &seed, &directory, &identity).await? {
                     Some(fenced) => rejoin(settings, &seed, &directory, fenced, &record, fence::REASON).await?,
-                    None => identity,
+                    None => old_voters::check_startup(settings, &seed, &directory, floor).await.map(|()| identity)?,
                 },
                 Ok(Some(damage)) => rejoin(settings, &seed, &directory, identity, &record, &damage).await?,
                 Err(error) => return Err(refusal(directory.path(), error)),
@@ -241,7 +242,12 @@ async fn join(
             match settings.shutdown.guard(request_join(seed, identity, record, address, unencrypted)).await {
                 None => return Err(Error::Closed),
                 Some(Ok(joined)) => return Ok(joined),
-                Some(Err(error @ (Error::Refused { .. } | Error::Retired { .. } | Error::Settings { .. }))) => {
+                Some(Err(
+                    error @ (Error::Refused { .. }
+                    | Error::Retired { .. }
+                    | Error::Settings { .. }
+                    | Error::OldVoter { .. }),
+                )) => {
                     return Err(error);
                 }
                 Some(Err(error)) => tracing::debug!(%address, %error, "could not join here; retrying"),
@@ -285,6 +291,7 @@ async fn request_join(
         true => address.to_owned(),
         false => leader.control_address,
     };
+    old_voters::check_leader(seed, &leader_address).await?;
     let mut client = seed.client(&leader_address)?;
     let envelope = seed.envelope().map(|envelope| pb::Envelope {
         cluster_id: identity.cluster.clone(),
@@ -506,7 +513,7 @@ mod tests {
         std::fs::write(directory.log_path(), [0xa5; 8192]).unwrap();
         directory.write_failure_marker();
         drop(directory);
-        let identified = identify(&settings).await.unwrap();
+        let identified = identify(&settings, FeatureLevel::FIRST).await.unwrap();
         assert_eq!(identified.identity, joined);
         assert!(!identified.directory.log_path().exists() && !identified.directory.has_failure_marker());
     }

@@ -514,7 +514,14 @@ impl<M: Machine> Batch<'_, M> {
                 self.changes.members = true;
                 tables::set_vote_policy(self.tx, set.node, set.policy).map_err(failure)?;
             }
-            Kind::RaiseLevel(raise) => self.raise_level(FeatureLevel::new(raise.level))?,
+            Kind::RaiseLevel(raise) => {
+                // Checked again here, because a member may have joined since the entry was proposed.
+                let level = FeatureLevel::new(raise.level);
+                if all_support(level, self.membership.nodes.iter().copied(), &tables::members(self.tx)?) {
+                    self.raise_level(level)?;
+                }
+            }
+            Kind::ForceLevel(raise) => self.raise_level(FeatureLevel::new(raise.level))?,
             Kind::History(history) => {
                 if let Some(step) = history.step {
                     self.changes.history = true;
@@ -539,12 +546,8 @@ impl<M: Machine> Batch<'_, M> {
         Err(format!("it is at feature level {level}, but this build supports only up to {known}: upgrade it first"))
     }
 
-    /// Migrates the tables to the level `to`, if all members support it. This condition is checked again here, because
-    /// a member may have joined since the entry was proposed.
     fn raise_level(&mut self, to: FeatureLevel) -> io::Result<()> {
-        let members = tables::members(self.tx)?;
-        let nodes = self.membership.nodes.iter().copied();
-        if FeatureLevel::new(self.position.level) >= to || !all_support(to, nodes, &members) {
+        if FeatureLevel::new(self.position.level) >= to {
             return Ok(());
         }
         check_level(self.machine, to.get())?;

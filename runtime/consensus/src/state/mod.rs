@@ -64,7 +64,7 @@ use crate::state::applier::Applier;
 pub(crate) use crate::state::files::{Files, remove_if_exists, with_suffix};
 use crate::state::job::Job;
 pub(crate) use crate::state::member_row::{MemberRow, all_support};
-pub(crate) use crate::state::new_timeline::{StagedState, stored_members};
+pub(crate) use crate::state::new_timeline::{StagedState, stored_members, stored_voters};
 pub(crate) use crate::state::outgoing::{OutgoingSnapshot, Transfers};
 use crate::state::query::QueryRunner;
 pub(crate) use crate::state::query::{AnyQuery, AnyResult};

@@ -12,7 +12,7 @@ use rusqlite::{Connection, params};
 
 use crate::engine::Entry;
 use crate::history;
-use crate::machine::{Machine, RebuildContext};
+use crate::machine::{FeatureLevel, Machine, RebuildContext};
 use crate::schema::{self, Identity, LogId, Membership, Position, Record, Voters};
 use crate::sqlite::{self, Sync, failure};
 use crate::state::applier::{apply_offline, check_level};
@@ -22,9 +22,23 @@ use crate::state::tables;
 
 /// The members in the tables of the stopped member in `directory`.
 pub(crate) fn stored_members(directory: &Path, cipher: &Cipher) -> io::Result<Arc<[MemberRow]>> {
+    tables::members(&open_stopped(directory, cipher)?)
+}
+
+/// The feature level and the voters in the tables of the stopped member in `directory`.
+pub(crate) fn stored_voters(directory: &Path, cipher: &Cipher) -> io::Result<(FeatureLevel, Vec<MemberRow>)> {
+    let connection = open_stopped(directory, cipher)?;
+    let loaded = tables::load(&connection)?;
+    let (position, membership) = loaded.ok_or_else(|| schema::invalid("the state machine is empty"))?;
+    let mut voters = tables::members(&connection)?.to_vec();
+    voters.retain(|row| membership.configs.iter().any(|config| config.nodes.contains(&row.node)));
+    Ok((FeatureLevel::new(position.level), voters))
+}
+
+fn open_stopped(directory: &Path, cipher: &Cipher) -> io::Result<Connection> {
     let connection = sqlite::open_reader(&Files::open(directory, cipher, false)?.current(), cipher)?;
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true).map_err(failure)?;
-    tables::members(&connection)
+    Ok(connection)
 }
 
 /// A copy of a state machine that no member uses yet.

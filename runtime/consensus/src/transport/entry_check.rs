@@ -115,10 +115,12 @@ impl EntryCheck {
             Some(Kind::Commands(commands)) => {
                 commands.commands.into_iter().try_for_each(|command| (self.known.read_command)(command.body))
             }
-            Some(Kind::RaiseLevel(raise)) if raise.level > self.known.level.get() => Err(newer_build_error(format!(
-                "this build does not know feature level {}: upgrade this member",
-                raise.level
-            ))),
+            Some(Kind::RaiseLevel(raise) | Kind::ForceLevel(raise)) if raise.level > self.known.level.get() => {
+                Err(newer_build_error(format!(
+                    "this build does not know feature level {}: upgrade this member",
+                    raise.level
+                )))
+            }
             _ => Ok(()),
         }
     }

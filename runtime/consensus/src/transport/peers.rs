@@ -10,11 +10,14 @@ use std::time::Duration;
 
 use common::ids::Digest;
 use common::net::Network;
+use common::time::Clock;
 use common::tls::{ALPN_CONTROL, Identity as TlsIdentity, Reloadable, Role};
 use parking_lot::Mutex;
 use proto::control::{ServerCheck, connect_to_key};
 use proto::raft::v1 as pb;
 use proto::raft::v1::raft_client::RaftClient;
+use proto::server::v1::server_client::ServerClient;
+use proto::server::v1::{InspectReply, InspectRequest};
 use rustls::ClientConfig;
 use tokio::sync::watch;
 use tonic::service::interceptor::InterceptedService;
@@ -33,6 +36,8 @@ use crate::transport::wire::Identity;
 
 /// How long to wait for a peer's reply to `describe`.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long to wait for a process to state its release. It may delay a start.
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of cached member connections. Beyond it, one is evicted.
 const CLIENTS_MAX: usize = 512;
 
@@ -42,6 +47,7 @@ pub(crate) type Client = RaftClient<InterceptedService<Channel, LabelHeader>>;
 #[derive(Clone)]
 pub(crate) struct SeedClient {
     network: Network,
+    clock: Clock,
     /// The TLS configuration for outgoing calls.
     pub(crate) tls: Reloadable<ClientConfig>,
     role: Role,
@@ -100,6 +106,7 @@ impl SeedClient {
         let tls = identity.client_config(ALPN_CONTROL).map_err(settings_error)?;
         Ok(Self {
             network: settings.network.clone(),
+            clock: settings.clock.clone(),
             tls: Reloadable::new(tls),
             role: settings.role.clone(),
             label: settings.label.clone(),
@@ -119,6 +126,13 @@ impl SeedClient {
     /// Like [`SeedClient::client_with_check`], but accepts any key.
     pub(crate) fn client(&self, address: &str) -> Result<Client, Error> {
         self.client_with_check(address, Arc::new(|_| true))
+    }
+
+    /// Asks the process at `address`, whose key must pass `check`, for its release and its feature levels.
+    pub(crate) async fn inspect_program(&self, address: &str, check: ServerCheck) -> Option<InspectReply> {
+        let channel = connect_to_key(&self.network, address, &self.role, self.tls.clone(), check).ok()?;
+        let mut client = ServerClient::new(channel);
+        Some(self.clock.timeout(INSPECT_TIMEOUT, client.inspect(InspectRequest {})).await?.ok()?.into_inner())
     }
 
     /// The envelope of a process that is not a member yet.

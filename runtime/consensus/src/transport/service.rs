@@ -286,6 +286,7 @@ impl RaftRpc for RaftService {
             superseded: claimed.is_some_and(|node| self.is_superseded(node, &request.nonce)),
             vote: self.gate.progress.log.vote().as_ref().map(engine::vote_to_schema),
             report: Some(wire::encode_report(&self.gate.peers.liveness.own_report())),
+            floor: self.state.floor.get(),
             last_log: self.gate.progress.log.last().as_ref().map(engine::log_id_to_schema),
             divergences: self.state.divergences.borrow().clone(),
         }))

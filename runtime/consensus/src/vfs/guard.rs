@@ -92,7 +92,7 @@ pub(super) fn block_wal_index(database: &Path) {
 }
 
 /// Undoes [`block_wal_index`], so that an earlier release can open the database after a clean stop.
-pub(super) fn unblock_wal_index(database: &Path) {
+pub(crate) fn unblock_wal_index(database: &Path) {
     let _ = std::fs::remove_dir(wal_index_of(database));
 }
 

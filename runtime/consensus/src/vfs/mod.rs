@@ -40,7 +40,7 @@ mod shim;
 pub(crate) mod ballast;
 mod buffer;
 pub(crate) mod frames;
-mod guard;
+pub(crate) mod guard;
 pub(crate) mod layout;
 
 #[cfg(test)]
