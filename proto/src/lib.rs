@@ -220,14 +220,8 @@ mod fuzz;
 
 /// The newest protocol version that this build speaks; its oldest is [`PROTOCOL_VERSION_MIN`] (P12).
 pub const PROTOCOL_VERSION: u32 = 3;
-/// The oldest protocol version that this build accepts from a server (P12).
+/// The oldest protocol version that this build accepts (P12).
 pub const PROTOCOL_VERSION_MIN: u32 = 3;
-/// The oldest protocol version that the servers accept from a client (P12).
-///
-/// Requests from clients of this version need no translation. Version 1 writes 0 in a field to mean "none". Protobuf
-/// omits a 0, so the field decodes as absent, which is how later versions express "none". Version 3 changed only the
-/// messages between servers. A client states its version only in `Hello`, so no other call can depend on the version.
-pub const CLIENT_PROTOCOL_VERSION_MIN: u32 = 1;
 
 /// Metadata key of a client's token. The value is `Bearer TOKEN`.
 pub const AUTHORIZATION_HEADER: &str = "authorization";

@@ -24,6 +24,7 @@ use proto::{
 use tonic::{Code, Request, Status};
 
 use super::Router;
+use super::release::check_greeting;
 use crate::error::Error;
 
 /// The idempotency key of one change, with the cluster time of its creation.
@@ -82,8 +83,16 @@ impl Attempt {
     }
 
     pub(crate) fn send(self) -> Answer<'static, Bytes> {
-        let answer = self.member.send(self.path, self.request);
-        Box::pin(async move { answer.await.map_err(explain_unimplemented) })
+        let Self { member, path, request } = self;
+        let answer = member.send(path, request);
+        Box::pin(async move {
+            let reply = answer.await.map_err(explain_unimplemented)?;
+            if path == names::HelloRequest::PATH {
+                let greeting = reply.get_ref().clone();
+                Box::pin(check_greeting(&member, greeting)).await?;
+            }
+            Ok(reply)
+        })
     }
 }
 

@@ -20,6 +20,7 @@ mod login_pools;
 mod members;
 mod node_health;
 mod reachability;
+mod release;
 mod report_cache_use;
 mod report_copies;
 mod request_queue;

@@ -1,23 +1,26 @@
-//! The first call on a connection: agrees on the protocol version, and returns the supernodes' addresses and the
-//! replicated time of the names group.
+//! The first call on a connection: refuses old clients, agrees on the protocol version, and returns the supernodes'
+//! addresses and the replicated time of the names group.
 
 use common::error::Kind;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
-use proto::{CLIENT_PROTOCOL_VERSION_MIN, PROTOCOL_VERSION};
+use proto::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, release};
 
 use crate::context::call::Call;
 use crate::context::convert;
 use crate::model::levels;
 
 pub(super) async fn handle(call: Call, request: wire::HelloRequest) -> Result<wire::HelloReply, RpcError> {
+    if let Some(old) = release::of_old_client(&request.agent) {
+        return Err(release::refusal("this client", Some(old), "the installation"));
+    }
     let version = PROTOCOL_VERSION.min(request.protocol_version_max);
-    if version < CLIENT_PROTOCOL_VERSION_MIN || version < request.protocol_version_min {
+    if version < PROTOCOL_VERSION_MIN || version < request.protocol_version_min {
         return Err(RpcError::new(
             Kind::Invalid,
             ErrorCode::Protocol,
             format!(
-                "this supernode speaks protocol versions {CLIENT_PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION}, the \
+                "this supernode speaks protocol versions {PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION}, the \
                  caller {} to {}",
                 request.protocol_version_min, request.protocol_version_max
             ),

@@ -32,6 +32,17 @@ fn assert_redirected<T: std::fmt::Debug>(outcome: Outcome<T>, code: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn old_cluster_is_refused_and_a_new_one_waits_for_its_floor() {
+    let (_installation, supernode, _root, mut cluster) = small().await;
+    let just_founded = registry::HeartbeatRequest { feature_level: 1, ..cluster.report() };
+    assert_redirected(cluster.send(just_founded).await, "E_STARTING");
+    cluster.status.space = None;
+    let refused = cluster.send(cluster.report()).await.unwrap_err();
+    assert_eq!((refused.kind, refused.code.as_str()), (Kind::Invalid, "E_PROTOCOL_VERSION"));
+    supernode.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn empty_names_group_refuses_foreign_clusters_and_redirects_clients() {
     let installation = Installation::new();
     let supernode = Supernode::start(installation.config("s1")).await;

@@ -14,7 +14,6 @@ mod encryption;
 mod groups;
 mod hostile;
 mod machines;
-mod old_clients;
 mod public;
 mod replay;
 mod requests;

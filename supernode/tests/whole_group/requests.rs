@@ -45,6 +45,11 @@ async fn login_with_password_returns_token() {
         agent: String::new(),
     };
     assert_eq!(code(anonymous.hello(newer).await), "E_PROTOCOL");
+    let older = names::HelloRequest { protocol_version_min: 1, protocol_version_max: 2, ..hello() };
+    assert_eq!(code(anonymous.hello(older).await), "E_PROTOCOL");
+    let refused = anonymous.hello(names::HelloRequest { agent: "dbfs/0.3.0".to_owned(), ..hello() }).await.unwrap_err();
+    assert_eq!(refused.code, "E_PROTOCOL_VERSION");
+    assert!(refused.message.contains("release 0.3.0") && refused.message.contains("0.4.0 or later"), "{refused}");
     supernode.stop().await;
 }
 

@@ -364,8 +364,10 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "registry.v1.Registry/Heartbeat" => ask!(RegistryClient.heartbeat(registry::HeartbeatRequest {
             cluster_id: world.cluster.clone(),
             epoch: u64::MAX,
+            feature_level: u32::MAX,
             status: Some(names::ClusterStatus {
                 name: "alpha".to_owned(),
+                space: Some(names::ClusterSpace::default()),
                 generation: u64::MAX,
                 ..names::ClusterStatus::default()
             }),
@@ -840,6 +842,7 @@ async fn join(node: &str, caller: &Caller, identity: &Path, cluster: &Bytes) -> 
         cluster_id: cluster.clone(),
         node_id: joined.node,
         incarnation: vec![7; 16].into(),
+        received_bytes: Some(0),
         ..nodes::HeartbeatRequest::default()
     };
     NodesClient::new(to()).heartbeat(heartbeat).await.unwrap().into_inner()

@@ -56,6 +56,10 @@ pub(crate) async fn heartbeat(
     let node = NodeId::new(request.node_id);
     let member = cluster.member(&request.cluster_id, node)?;
     check_length(&request)?;
+    // A heartbeat names no release, but the previous release is the first that sends this field.
+    if request.received_bytes.is_none() {
+        return Err(proto::release::refusal(&format!("node {}", member.name), None, "its cluster"));
+    }
     if cluster.topology.view().await?.nodes.get(&node).is_some_and(|row| row.state == Node::Gone) {
         let message = format!("node {node} was permanently retired");
         return Err(RpcError::new(Kind::Denied, ErrorCode::NodeRetired, message)

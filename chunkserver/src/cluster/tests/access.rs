@@ -11,6 +11,14 @@ use wire::seal_reply::Outcome;
 
 use super::support::{self, CHUNK, DISK, Member, code, content};
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn heartbeat_of_an_old_release_is_refused() {
+    let member = Member::start().await;
+    let heartbeat = nodes::HeartbeatRequest { received_bytes: None, ..member.heartbeat_request(&[DISK], &[]) };
+    let refused = member.nodes().heartbeat(heartbeat).await.unwrap_err();
+    assert_eq!(code(refused), (Kind::Invalid, "E_PROTOCOL_VERSION".to_owned()));
+}
+
 /// Outsiders must be denied, because a heartbeat reply contains the keys with which grants are made.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_rpcs_are_denied_to_callers_outside_the_cluster() {

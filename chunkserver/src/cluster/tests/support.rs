@@ -213,6 +213,7 @@ impl Member {
                 })
                 .collect(),
             dropped_replicas: dropped.iter().map(|one| one.to_bytes().to_vec().into()).collect(),
+            received_bytes: Some(0),
             ..nodes::HeartbeatRequest::default()
         }
     }

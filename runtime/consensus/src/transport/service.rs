@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use common::error::Kind;
 use common::ids::{Digest, JoinNonce};
 use common::task;
 use common::tls::Role;
@@ -12,9 +13,9 @@ use openraft::Snapshot;
 use parking_lot::Mutex;
 use prost::Message;
 use proto::error::{ErrorCode, RpcError};
-use proto::no_key;
 use proto::raft::v1 as pb;
 use proto::raft::v1::raft_server::Raft as RaftRpc;
+use proto::{no_key, release};
 use server::control::Peer;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status, Streaming};
@@ -92,6 +93,20 @@ impl RaftService {
             tracing::error!(node = %own.node, rival = request.control_address,
                 "another process was started from a copy of this node's data directory and is refused; stop one of the two");
         }
+    }
+
+    /// Stops member `node` if its program is older than the previous release. Below the floor, an old voter stays, and
+    /// this member stops instead (`member/old_voters.rs`).
+    async fn check_release(&self, node: u64, record: &MemberRecord, caller: &Caller) -> Result<(), Status> {
+        if record.level >= self.state.floor || (self.state.check_floor().is_err() && self.gate.is_voter(node)) {
+            return Ok(());
+        }
+        let own_key = caller.public_key;
+        let has_key = Arc::new(move |key: Digest| key == own_key);
+        let program = self.gate.peers.seed().inspect_program(&record.control, has_key).await;
+        let refusal = release::refusal("this server", program.as_ref().map(|it| it.version.as_str()), "its group");
+        // Old members stop at this code, but only log `E_PROTOCOL_VERSION` and retry.
+        Err(RpcError::new(Kind::Denied, ErrorCode::MemberKey, refusal.message).into())
     }
 
     /// Checks the role in the caller's certificate. A revoked key passes, because a former member must learn of its
@@ -330,6 +345,9 @@ impl RaftRpc for RaftService {
             return Err(Status::failed_precondition(format!("{}: {}", no_key::NODE, no_key::REMEDY)));
         }
         let record = own_record(&caller, request.member)?;
+        if record.level < self.state.floor {
+            return Err(Status::failed_precondition(release::refusal("this server", None, "its group").message));
+        }
         let returning = (envelope.from_node != 0).then_some(envelope.from_node);
         if let Some(node) = returning {
             self.peer_requests.leading().map_err(status)?;
@@ -359,6 +377,7 @@ impl RaftRpc for RaftService {
         let node = request.envelope.as_ref().map_or(0, |envelope| envelope.from_node);
         let record = own_record(&caller, request.member)?;
         self.peer_requests.leading().map_err(status)?;
+        self.check_release(node, &record, &caller).await?;
         // This check skips forgotten members, because their keys are stored only in the tables. Their keys are checked
         // when the entry is applied.
         let mut is_another = self.gate.peers.keys.contradicts_committed_keys(node, caller.public_key);

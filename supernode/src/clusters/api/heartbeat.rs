@@ -18,7 +18,9 @@ use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::recovery::Step;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::registry::v1 as wire;
+use proto::release;
 use rusqlite::Connection;
+use service::cluster_levels::PREVIOUS_LEVEL;
 use service::witness::MARKS_MAX;
 
 use crate::clusters::succession;
@@ -45,6 +47,7 @@ pub(crate) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
     let context = &call.context;
     let mut status = request.status.unwrap_or_default();
     call.require_cluster(&status.name)?;
+    check_release(&status, request.feature_level)?;
     affiliation::check_group(context, &status.name, request.affiliation.as_ref()).await?;
     affiliation::require_group(context, request.affiliation.as_ref())?;
     let ours = context.require_leader()?;
@@ -64,7 +67,7 @@ pub(crate) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
     check_histories(&call, ours, id, &status, request.names_marks).await?;
     context.conflicts.set_fence(None);
     affiliation::record_foreign(context, &request.foreign_supernodes);
-    let level = FeatureLevel::new(request.feature_level).max(FeatureLevel::FIRST);
+    let level = FeatureLevel::new(request.feature_level);
     let recorded = registered.releases_recorded;
     let replication = context.read_local(|tables| Ok(Overview::read(tables)?)).await?;
     let may_copy = !requires_keys || encryption_rule::admits(&status);
@@ -111,6 +114,20 @@ pub(crate) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
         dropped_stores,
         ..reply(&call, id, abandoned).await?
     })
+}
+
+/// Refuses a leader from before the previous release, and defers a cluster until it has reached that release's level.
+fn check_release(status: &ClusterStatus, level: u32) -> Result<(), RpcError> {
+    // A heartbeat names no release, but the previous release is the first that sends this field.
+    if status.space.is_none() {
+        return Err(release::refusal(&format!("the leader of cluster {}", status.name), None, "the installation"));
+    }
+    if FeatureLevel::new(level) < PREVIOUS_LEVEL {
+        let message =
+            format!("cluster {} is at feature level {level}, and must reach level {PREVIOUS_LEVEL}", status.name);
+        return Err(RpcError::new(Kind::Retry, ErrorCode::Starting, message));
+    }
+    Ok(())
 }
 
 /// Holds content if the supernodes lack one of the `marks`, or if the cluster reports a new divergence of its own. This

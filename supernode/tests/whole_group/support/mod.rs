@@ -410,6 +410,7 @@ impl Cluster {
                 load: Some(names::Load { capacity_bytes: 1 << 40, free_bytes: 1 << 39, ..names::Load::default() }),
                 accepts_files: true,
                 chunks: 5,
+                space: Some(names::ClusterSpace::default()),
                 ..names::ClusterStatus::default()
             },
         }
@@ -420,6 +421,7 @@ impl Cluster {
             cluster_id: self.id.to_vec().into(),
             epoch: self.epoch,
             status: Some(self.status.clone()),
+            feature_level: service::cluster_levels::PREVIOUS_LEVEL.get(),
             releases_recorded: 0,
             abandoned_uploads: Vec::new(),
             ..registry::HeartbeatRequest::default()
