@@ -38,7 +38,7 @@ fn is_quiet(proposer: &LogProposer) -> bool {
     let position = view.state.position.borrow().clone();
     let last_index = proposer.raft.metrics().borrow_watched().last_log_index;
     let reports = view.liveness.reports();
-    let is_well = |node| reports.get(node).is_some_and(|report| report.supports_quiet && report.unreachable.is_empty());
+    let is_well = |node| reports.get(node).is_some_and(|report| report.unreachable.is_empty());
     position.time.since(position.changed.1) >= view.timings.quiet_after
         && view.timekeeper.idle_time() < view.timings.quiet_tick
         && last_index == Some(position.index().get())

@@ -19,8 +19,6 @@ pub(crate) struct Report {
     pub(crate) write_wait: Duration,
     /// How long its slow log writes took recently.
     pub(crate) sync: Duration,
-    /// Whether its build follows the time of a quiet leader. Earlier builds would assume that the quorum is lost.
-    pub(crate) supports_quiet: bool,
 }
 
 /// Whether `node` has a working disk, and connections in both directions with a majority of `voters`.

@@ -166,7 +166,7 @@ impl Liveness {
         let limit = self.election_max + evidence.allowance;
         let is_broken = |link: &Link| link.unanswered_since.is_some_and(|since| now.since(since) > limit);
         let unreachable = evidence.links.iter().filter(|(_, link)| is_broken(link)).map(|(node, _)| *node).collect();
-        evidence.own = Report { unreachable, write_wait, sync, supports_quiet: true };
+        evidence.own = Report { unreachable, write_wait, sync };
         evidence.is_stalled = fitness::is_stalled(&evidence.own, voters, &reports, evidence.allowance);
     }
 

@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
-use prost::bytes::Bytes;
 
 use crate::error::Error;
 use crate::member::data_dir::{DataDir, update_identity};
@@ -27,11 +26,8 @@ pub(crate) const REASON: &str = "its group was rebuilt from another member or fr
 const STARTUP_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// Returns the identity of a fenced member that must join `timeline`.
-///
-/// The nonce is cleared for the sake of older builds. They ignore `superseded`, but take an empty nonce to mean that
-/// the member has lost its data. They therefore also rejoin before they take part in the group.
 pub(crate) fn fenced_identity(identity: Identity, timeline: Timeline) -> Identity {
-    Identity { timeline: timeline.get(), superseded: true, nonce: Bytes::new(), ..identity }
+    Identity { timeline: timeline.get(), superseded: true, ..identity }
 }
 
 /// Fences and stops a running member, whose group has reached at least `timeline` without it.

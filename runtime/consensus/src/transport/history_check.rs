@@ -107,11 +107,7 @@ impl HistoryCheck {
             return Ok(());
         }
         let acknowledged = self.acknowledged_by(node, term);
-        let said = match peers.inspect(node, 0).await {
-            // The member was downgraded, and learns from the log that it cannot take part.
-            Err(status) if status.code() == tonic::Code::Unimplemented => return Ok(()),
-            said => said?,
-        };
+        let said = peers.inspect(node, 0).await?;
         // The member may have stored more in the meantime, or may have left the group to fetch its data again.
         let acknowledged = acknowledged.min(self.acknowledged_by(node, term));
         let judged = self.judge(&said, term, acknowledged).await;

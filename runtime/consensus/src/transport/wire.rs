@@ -239,17 +239,15 @@ pub(crate) fn encode_report(report: &Report) -> pb::MemberReport {
         unreachable: report.unreachable.iter().copied().collect(),
         write_wait_millis: millis(report.write_wait),
         sync_millis: millis(report.sync),
-        supports_quiet: report.supports_quiet,
+        supports_quiet: true,
     }
 }
 
-/// A member of an earlier release sends no report, and counts as having no faults.
 pub(crate) fn decode_report(report: Option<&pb::MemberReport>) -> Report {
     report.map_or_else(Report::default, |report| Report {
         unreachable: report.unreachable.iter().take(UNREACHABLE_MAX).copied().collect(),
         write_wait: Duration::from_millis(report.write_wait_millis),
         sync: Duration::from_millis(report.sync_millis),
-        supports_quiet: report.supports_quiet,
     })
 }
 
