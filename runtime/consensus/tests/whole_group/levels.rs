@@ -1,16 +1,20 @@
-//! Tests members of two builds in one group: no new command is proposed before all members know it, every member
-//! migrates its tables at the same log index, and a member that reads an unknown command fails.
+//! Tests members of several builds in one group: no new command is proposed before all members know it, every member
+//! migrates its tables at the same log index, and a member that reads an unknown command fails. Tables below the floor
+//! serve nothing, and are raised even past a silent voter.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::support::{Done, Installation, Node, Set, propose_somewhere, retry_read, run_for, set};
 use common::shutdown::Shutdown;
-use dbfs_consensus::{CommandContext, Error, FeatureLevel, Group, GroupStatus, Machine, level_of_tables};
+use dbfs_consensus::{CommandContext, Error, FeatureLevel, Group, GroupStatus, Machine, MemberOrder, level_of_tables};
 use dbfs_tests::eventually;
+use proto::error::RpcError;
+use proto::raft::v1 as pb;
 use rusqlite::{Connection, Transaction, params};
 
 const LABELS: FeatureLevel = FeatureLevel::new(2);
+const ABOVE_FLOOR: FeatureLevel = FeatureLevel::new(3);
 
 /// The old build. It supports only the first feature level, and its only command sets a key.
 struct OldBuild;
@@ -77,6 +81,32 @@ impl<const HASTY: bool> Machine for NewBuild<HASTY> {
             tx.execute("UPDATE keys SET label = ?2 WHERE key = ?1", params![command.key, command.label])?;
         }
         Ok(done)
+    }
+}
+
+/// The build after [`NewBuild`]. It serves only tables with labels.
+struct FloorBuild;
+
+impl Machine for FloorBuild {
+    type Command = Labelled;
+    type Reply = Done;
+
+    const FLOOR: FeatureLevel = LABELS;
+
+    fn level(&self) -> FeatureLevel {
+        ABOVE_FLOOR
+    }
+
+    fn create(&self, tx: &Transaction<'_>) -> rusqlite::Result<()> {
+        OldBuild.create(tx)
+    }
+
+    fn migrate(&self, tx: &Transaction<'_>, to: FeatureLevel) -> rusqlite::Result<()> {
+        if to == LABELS { NewBuild::<false>.migrate(tx, to) } else { Ok(()) }
+    }
+
+    fn apply(&mut self, tx: &Transaction<'_>, at: &CommandContext, command: Labelled) -> rusqlite::Result<Done> {
+        NewBuild::<false>.apply(tx, at, command)
     }
 }
 
@@ -235,4 +265,164 @@ async fn old_member_stops_on_an_unknown_command() {
     second.stop().await;
     third.stop().await;
     founder.stop().await;
+}
+
+/// Three stopped voters of the build `machine`, at its highest level, whose tables have the key of `command`.
+async fn stopped_group<M: Machine>(machine: fn() -> M, command: M::Command) -> [Node; 3] {
+    let mut nodes = nodes(&Installation::new()).await;
+    let mut members = Vec::new();
+    for node in &mut nodes {
+        members.push(RunningMember::start(node, machine()).await.unwrap());
+    }
+    for member in &members {
+        wait_until_all_vote(&member.group).await;
+        eventually("the highest level", async || member.status().level == machine().level()).await;
+    }
+    propose(&Vec::from_iter(&members), &command).await;
+    for member in members.into_iter().rev() {
+        member.stop().await;
+    }
+    nodes.try_into().ok().unwrap()
+}
+
+fn is_below_floor<T>(outcome: &Result<T, Error>) -> bool {
+    matches!(outcome, Err(Error::BelowFloor { .. }))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_query_sees_the_first_tables_of_a_founder_or_a_joiner() {
+    let installation = Installation::new();
+    let mut members = Vec::new();
+    for node in &mut nodes(&installation).await {
+        let member = RunningMember::start(node, FloorBuild).await.unwrap();
+        eventually("the floor", async || {
+            let outcome = member.group.read_lagging(labels).await;
+            assert!(outcome.is_ok() || is_below_floor(&outcome), "{outcome:?}");
+            outcome
+        })
+        .await;
+        members.push(member);
+    }
+    for member in members {
+        member.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_tables_serve_nothing_until_they_are_raised_past_a_silent_voter() {
+    let [mut one, mut two, mut three] = stopped_group(|| OldBuild, set("a")).await;
+    let first = RunningMember::start(&mut one, FloorBuild).await.unwrap();
+    for query in [first.group.read_local(labels), first.group.scan_local(labels), first.group.read_lagging(labels)] {
+        assert!(is_below_floor(&query.await));
+    }
+
+    let second = RunningMember::start(&mut two, FloorBuild).await.unwrap();
+    let running = [&first, &second];
+    let leading = eventually("an epoch", async || running.iter().position(|it| it.group.epoch().is_some())).await;
+    let leader = running[leading];
+    assert_eq!(leader.status().level, LABELS, "the silent voter keeps the group at the floor");
+    propose(&running, &labelled("b", "new")).await;
+    let expected = [("a", "migrated among 1"), ("b", "new")].map(|(key, label)| (key.to_owned(), label.to_owned()));
+    assert_eq!(retry_read(async || leader.group.read(labels).await).await, expected);
+
+    // The level has risen, so only the old program is refused.
+    let refused = announce_old_build(&three, [&one, &two][leading], &leader.status()).await;
+    assert_eq!(refused.code, "E_MEMBER_KEY", "the code at which old members stop");
+    assert!(refused.message.contains("runs a release before 0.4.0 and must be upgraded"), "{refused}");
+    let third = RunningMember::start(&mut three, OldBuild).await.unwrap();
+    eventually("the old program to stop", async || third.status().fatal.is_some_and(|it| it.contains("upgrade"))).await;
+    third.stop().await;
+    std::fs::remove_file(three.directory().join("log.db")).unwrap();
+    let refused = RunningMember::start(&mut three, OldBuild).await.map(drop).unwrap_err();
+    assert!(refused.to_string().contains("must be upgraded: its group needs release 0.4.0"), "{refused}");
+
+    let third = RunningMember::start(&mut three, FloorBuild).await.unwrap();
+    eventually("the highest level", async || third.status().level == ABOVE_FLOOR).await;
+    assert_eq!(retry_read(async || third.group.read(labels).await).await, expected);
+    for member in [third, second, first] {
+        member.stop().await;
+    }
+}
+
+/// Sends the announcement of the stopped member `old` to `leader`, whose status is `status`. Returns the refusal.
+async fn announce_old_build(old: &Node, leader: &Node, status: &GroupStatus) -> RpcError {
+    let node = status.members.iter().find(|member| member.control == old.address).unwrap().node_id.get();
+    let envelope = pb::Envelope {
+        protocol_version: proto::PROTOCOL_VERSION,
+        group: old.settings.label.clone(),
+        cluster_id: status.cluster_id.bytes().to_vec().into(),
+        from_node: node,
+        ..pb::Envelope::default()
+    };
+    let member = pb::Member {
+        control_address: old.address.clone(),
+        level: FeatureLevel::FIRST.get(),
+        public_keys: vec![old.settings.identity.public_key().bytes().to_vec().into()],
+        ..pb::Member::default()
+    };
+    let request = pb::AnnounceRequest { envelope: Some(envelope), member: Some(member), ..Default::default() };
+    leader.caller(&old.settings.identity).announce(request).await.unwrap_err().into()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_below_the_floor_hands_over_to_the_previous_release() {
+    let [mut one, mut two, _silent] = stopped_group(|| OldBuild, set("a")).await;
+    let previous = RunningMember::start(&mut one, NewBuild::<false>).await.unwrap();
+    let next = RunningMember::start(&mut two, FloorBuild).await.unwrap();
+    let next_id = next.status().node_id;
+    eventually("a transfer", async || previous.group.order_member(next_id, MemberOrder::Lead, false).await).await;
+    eventually("the previous release to lead", async || previous.group.epoch().is_some()).await;
+    propose(&[&previous], &labelled("b", "")).await;
+    assert_eq!(previous.status().level, FeatureLevel::FIRST);
+    eventually("a linearizable read to be refused", async || is_below_floor(&next.group.read(labels).await)).await;
+    assert!(!next.group.sees_quorum());
+
+    previous.stop().await;
+    let upgraded = RunningMember::start(&mut one, FloorBuild).await.unwrap();
+    assert_eq!(eventually("the floor", async || next.group.read(labels).await).await.len(), 2);
+    upgraded.stop().await;
+    next.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_program_below_the_floor_leaves_the_group_to_an_old_voter() {
+    let [mut one, mut two, mut three] = stopped_group(|| OldBuild, set("a")).await;
+    one.release = "0.3.0";
+    two.release = "0.3.0";
+    let early = RunningMember::start(&mut three, FloorBuild).await.unwrap();
+    let first = RunningMember::start(&mut one, OldBuild).await.unwrap();
+    let reason = eventually("the new program to stop", async || early.status().fatal).await;
+    assert!(reason.starts_with(&format!("the voter at {} runs release 0.3.0", one.address)), "{reason}");
+    early.stop().await;
+
+    let second = RunningMember::start(&mut two, OldBuild).await.unwrap();
+    let refused = RunningMember::start(&mut three, FloorBuild).await.map(drop).unwrap_err();
+    assert!(matches!(refused, Error::OldVoter { .. }), "{refused}");
+    let third = RunningMember::start(&mut three, OldBuild).await.unwrap();
+    propose(&[&first, &second, &third], &set("b")).await;
+    third.stop().await;
+
+    // A member without data joins, and so asks the leader.
+    std::fs::remove_file(three.directory().join("log.db")).unwrap();
+    let refused = RunningMember::start(&mut three, FloorBuild).await.map(drop).unwrap_err();
+    assert!(matches!(refused, Error::OldVoter { .. }), "{refused}");
+    second.stop().await;
+    first.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_voter_at_the_floor_is_recognized_by_its_release() {
+    let [mut one, mut two, _stopped] = stopped_group(|| NewBuild::<false>, labelled("a", "")).await;
+    for (release, is_refused) in [("0.3.0", true), ("0.4.0", false)] {
+        one.release = release;
+        let voter = RunningMember::start(&mut one, NewBuild::<false>).await.unwrap();
+        match RunningMember::start(&mut two, FloorBuild).await {
+            Ok(member) => {
+                assert!(!is_refused, "{release}");
+                member.stop().await;
+            }
+            Err(error) => assert!(is_refused && matches!(error, Error::OldVoter { .. }), "{release}: {error}"),
+        }
+        voter.stop().await;
+    }
 }

@@ -17,10 +17,14 @@ use dbfs_consensus::{
 };
 use dbfs_tests::{eventually, own_ports, transient};
 use proto::raft::v1::raft_client::RaftClient;
+use proto::server::v1::server_server::{Server, ServerServer};
+use proto::server::v1::{InspectReply, InspectRequest};
 use rusqlite::{OptionalExtension, Transaction, params};
 use server::control::{Limits as ServerLimits, Routes, serve};
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tonic::transport::Channel;
+use tonic::{Request, Response, Status};
 
 /// A state machine that counts how often each key was set, so that a command applied twice is detected.
 #[derive(Clone, Default)]
@@ -136,8 +140,29 @@ pub struct Node {
     pub address: String,
     pub settings: Settings,
     pub machine: Counters,
+    /// The release that the process reports from its next start on.
+    pub release: &'static str,
     listener: Option<Box<dyn Listen>>,
     running: Option<RunningMember>,
+}
+
+/// Answers `Inspect`, as a server's process does.
+struct Program {
+    release: &'static str,
+    status: watch::Receiver<GroupStatus>,
+}
+
+#[tonic::async_trait]
+impl Server for Program {
+    async fn inspect(&self, _: Request<InspectRequest>) -> Result<Response<InspectReply>, Status> {
+        let status = self.status.borrow().clone();
+        Ok(Response::new(InspectReply {
+            version: self.release.to_owned(),
+            feature_level: status.level.get(),
+            feature_level_known: status.member(status.node_id).map_or(0, |own| own.level.get()),
+            ..InspectReply::default()
+        }))
+    }
 }
 
 async fn listen() -> Box<dyn Listen> {
@@ -179,6 +204,7 @@ impl Node {
             address,
             settings,
             machine: Counters::default(),
+            release: env!("CARGO_PKG_VERSION"),
             listener: Some(listener),
             running: None,
         }
@@ -220,10 +246,11 @@ impl Node {
         }
         let group = Box::pin(Group::open(self.settings.clone(), machine)).await?;
         let limits = ServerLimits { shutdown_grace: Duration::ZERO, ..ServerLimits::default() };
+        let program = ServerServer::new(Program { release: self.release, status: group.watch() });
         let serving = serve(
             self.listener.take().unwrap(),
             Reloadable::new(group.identity().server_config(ALPN_CONTROL).unwrap()),
-            group.routes(Routes::new()),
+            group.routes(Routes::new().with(program)),
             Handle::current(),
             shutdown.clone(),
             self.settings.clock.clone(),
