@@ -3,6 +3,8 @@
 
 mod divergences;
 mod loops;
+mod order_execution;
+mod peer_requests;
 mod queries;
 mod voters;
 
@@ -31,14 +33,12 @@ use crate::engine::LogId;
 use crate::error::Error;
 use crate::figures::GroupFigures;
 use crate::group::loops::{spawn, spawn_loops};
+use crate::group::peer_requests::MemberRequests;
 use crate::hosted::{GroupRouter, HostedGroups, HostedMember, Hosting};
 use crate::log::LogStore;
 use crate::machine::{FeatureLevel, Machine, SpaceUse};
 use crate::member::data_dir::{DataDir, refusal};
-use crate::member::order_execution;
 use crate::member::own_key::OwnKey;
-use crate::member::peer_requests::MemberRequests;
-use crate::member::space::{MemberSpace, Voter};
 use crate::member::start::{self, StartedMember};
 use crate::membership::member_view::MemberView;
 use crate::membership::order_validation::MemberOrder;
@@ -47,6 +47,7 @@ use crate::propose::batching::{self, Plug, Proposal};
 use crate::propose::log_proposer::LogProposer;
 use crate::propose::read_index::{self, ReadIndexBatcher};
 use crate::settings::Settings;
+use crate::space::{MemberSpace, Voter};
 use crate::state::StateMachine;
 use crate::status::Condition;
 use crate::status::{GroupStatus, Member, MemberFaults, Reachability};

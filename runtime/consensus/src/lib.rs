@@ -19,6 +19,8 @@ pub mod status;
 mod timeline;
 
 mod figures;
+mod health;
+mod space;
 
 mod backup_file;
 pub mod copied;

@@ -22,9 +22,9 @@ use crate::background::scrub::Scrubber;
 use crate::blocking::blocking;
 use crate::engine::LogId;
 use crate::log::LogStore;
-use crate::member::space::{MemberSpace, Space};
 use crate::propose::log_proposer::LogProposer;
 use crate::settings::Limits;
+use crate::space::{MemberSpace, Space};
 use crate::state::StateMachine;
 use crate::vfs::ballast;
 

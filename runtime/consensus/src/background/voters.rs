@@ -13,13 +13,13 @@ use proto::names::v1::VotePolicy;
 
 use crate::engine::{Membership, RaftError, WriteError};
 use crate::error::Error;
-use crate::member::space::MemberSpace;
 use crate::membership::planner::next_step;
 use crate::membership::steadiness::Steadiness;
 use crate::membership::voter_choice::VoterChoice;
 use crate::membership::{self, FailureDomains, LAG_ENTRIES_MAX, Step, View};
 use crate::propose::log_proposer::LogProposer;
 use crate::schema::{Deactivate, Forget, Kind};
+use crate::space::MemberSpace;
 use crate::status::MemberRecord;
 
 const PERIOD: Duration = Duration::from_millis(500);

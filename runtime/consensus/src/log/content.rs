@@ -14,8 +14,8 @@ use crate::blocking::blocking;
 use crate::engine::{Entry, LogId, Vote};
 use crate::figures::Count;
 use crate::free_pages::FreePages;
+use crate::health::Health;
 use crate::log::rows::Rows;
-use crate::member::health::Health;
 
 pub(super) struct Shared {
     pub(super) view: Mutex<View>,

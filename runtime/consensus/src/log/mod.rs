@@ -42,12 +42,12 @@ use crate::blocking::blocking;
 use crate::engine::{self, Entry, LogId, Types, Vote};
 use crate::figures::Count;
 use crate::free_pages::FreePages;
+use crate::health::Health;
 pub(crate) use crate::log::content::entry_bytes;
 use crate::log::content::{Shared, View};
 use crate::log::end_mark::EndMark;
 use crate::log::rows::{OpenedLog, Row, Rows};
 use crate::log::writer::Write;
-use crate::member::health::Health;
 use crate::schema;
 
 /// The maximum number of writes queued for the writer thread.

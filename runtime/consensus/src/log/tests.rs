@@ -20,8 +20,8 @@ use super::rows::Rows;
 use super::writer::WAL_TRANSACTIONS_MAX;
 use crate::engine::{Entry, Types, Vote};
 use crate::fixture::{id, settings, tick};
+use crate::health::Health;
 use crate::machine::{CommandContext, Machine};
-use crate::member::health::Health;
 use crate::schema::{LOG_FORMAT, Owner};
 use crate::state::StateMachine;
 

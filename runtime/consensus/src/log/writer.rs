@@ -13,10 +13,10 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::blocking::{receive, spawn_thread};
 use crate::engine::{self, LogId, Types};
+use crate::health::Health;
 use crate::log::content::Shared;
 use crate::log::end_mark::{EndMark, LogEnd};
 use crate::log::rows::{self, Row};
-use crate::member::health::Health;
 use crate::schema::{self, meta_key};
 use crate::simulation::{self, Bug, Worker};
 use crate::sqlite::{self, failure};

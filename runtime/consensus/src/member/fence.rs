@@ -11,8 +11,8 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use crate::error::Error;
+use crate::health::Health;
 use crate::member::data_dir::{DataDir, update_identity};
-use crate::member::health::Health;
 use crate::schema::Identity;
 use crate::settings::Settings;
 use crate::state::{MemberRow, stored_members};

@@ -34,28 +34,27 @@ use tonic::{Code, Request};
 
 use crate::cluster_time::Timekeeper;
 use crate::error::Error;
+use crate::health::Health;
 use crate::liveness::Liveness;
 use crate::log::LogStore;
 use crate::machine::{FeatureLevel, Machine};
 use crate::member::data_dir::{DataDir, damage_refusal, refusal};
-use crate::member::duplicate_identity;
 use crate::member::fence;
 use crate::member::founding::{find_group, peer_addresses};
-use crate::member::health::Health;
 use crate::member::integrity;
 use crate::member::old_voters;
 use crate::member::own_key::OwnKey;
 use crate::member::quarantine;
-use crate::member::space::MemberSpace;
 use crate::raft::Raft;
 use crate::schema::{self, IDENTITY_FORMAT, Identity, LOG_FORMAT, Owner, Stage};
 use crate::settings::Settings;
+use crate::space::MemberSpace;
 use crate::state::StateMachine;
 use crate::status::MemberRecord;
 use crate::timeline::Timeline;
 use crate::transport::{
     self, AnnouncedTransfer, Elections, EntryCheck, HistoryCheck, KnownFormats, MemberKeys, MessageFilter, Pacing,
-    PeerNetwork, Peers, PlausibleProgress, Probation, RefusalLog, SeedClient, encode_record,
+    PeerNetwork, Peers, PlausibleProgress, Probation, RefusalLog, SeedClient, duplicate_identity, encode_record,
 };
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);

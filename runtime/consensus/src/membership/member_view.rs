@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 
 use crate::cluster_time::Timekeeper;
 use crate::error::Error;
+use crate::health::Health;
 use crate::liveness::{Liveness, fitness};
-use crate::member::health::Health;
 use crate::membership::{Departures, LAG_ENTRIES_MAX, MembershipTargets};
 use crate::raft::Raft;
 use crate::settings::Timings;

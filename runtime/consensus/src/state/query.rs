@@ -12,7 +12,7 @@ use rusqlite::Connection;
 use tokio::sync::oneshot;
 
 use crate::error::Error;
-use crate::member::health::Health;
+use crate::health::Health;
 use crate::settings::Settings;
 use crate::sqlite::{failure, is_damage};
 use crate::state::level_cache::LevelCache;

@@ -17,8 +17,8 @@ use super::snapshot_file::SnapshotFile;
 use super::{StateMachine, meta, meta_to_schema, snapshot, tables};
 use crate::engine::{Entry, SnapshotMeta};
 use crate::fixture::{entry, id, settings, tick};
+use crate::health::Health;
 use crate::machine::{CommandContext, FeatureLevel, Machine};
-use crate::member::health::Health;
 use crate::schema::{self, Announce, Command, Commands, Kind, LeaderStarted, RaiseLevel, Record};
 use crate::sqlite::{self, Sync};
 

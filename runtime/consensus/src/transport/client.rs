@@ -25,7 +25,7 @@ use tonic::{Code, Status};
 use crate::blocking::blocking;
 use crate::cluster_time::Timekeeper;
 use crate::engine::{self, Types, Vote};
-use crate::member::space::MemberSpace;
+use crate::space::MemberSpace;
 use crate::state::{self, SnapshotFile};
 use crate::transport::chase::chase;
 use crate::transport::elections::AnnouncedTransfer;

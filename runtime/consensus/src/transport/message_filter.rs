@@ -29,7 +29,7 @@ use server::control::Peer;
 use tonic::Status;
 
 use crate::engine::{Entry, Types, Vote};
-use crate::member::health::Health;
+use crate::health::Health;
 use crate::raft::Raft;
 use crate::transport::elections::{AnnouncedTransfer, Elections};
 use crate::transport::entry_check::EntryCheck;

@@ -14,6 +14,7 @@
 
 mod chase;
 mod client;
+pub(crate) mod duplicate_identity;
 mod elections;
 mod entry_check;
 mod heartbeats;

@@ -2,7 +2,7 @@
 //!
 //! Raft elections are safe because a voter remembers the entries that it has acknowledged. A member restored from a
 //! backup has forgotten some of them, and nothing in its directory reveals that. A leader detects and refuses such a
-//! member (`member/duplicate_identity.rs`), but without a leader the member goes undetected. Every member is therefore
+//! member (`duplicate_identity.rs`), but without a leader the member goes undetected. Every member is therefore
 //! on probation after it starts. During probation, a member asks the other voters where their logs end. It supports a
 //! candidate, including itself, only if none of the reported logs is ahead of the candidate's log. An acknowledged
 //! entry is then lost only if all other members that store the entry are down as well.

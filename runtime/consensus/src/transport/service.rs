@@ -22,11 +22,11 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::engine::{self, AnnounceOutcome, LogId};
 use crate::error::Error;
-use crate::member::duplicate_identity;
-use crate::member::space::MemberSpace;
 use crate::schema;
+use crate::space::MemberSpace;
 use crate::state::{self, SnapshotFile};
 use crate::status::{Member, MemberRecord};
+use crate::transport::duplicate_identity;
 use crate::transport::message_filter::{Caller, MessageFilter, retired_error, wrong_key_error};
 use crate::transport::pacing::Pacing;
 use crate::transport::receiving;

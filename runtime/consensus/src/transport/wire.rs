@@ -15,8 +15,8 @@ use crate::cluster_time::TimeEstimate;
 use crate::engine::{self, Entry, Types, Vote};
 use crate::liveness::fitness::Report;
 use crate::machine::FeatureLevel;
-use crate::member::space::Space;
 use crate::schema::{encode_public_keys, public_keys};
+use crate::space::Space;
 use crate::status::{Member, MemberRecord};
 use crate::timeline::Timeline;
 
