@@ -19,8 +19,8 @@ use crate::machine::{CommandContext, FeatureLevel, Machine, RebuildContext};
 use crate::member::conversion::copy_encrypting;
 use crate::member::data_dir::read_identity;
 use crate::schema::{self, Entry, Kind, Leadership, LogId, Membership, Owner, Position, meta_key};
-use crate::sqlite::{self, failure};
-use crate::state::{migrate, set_level_of_tables, with_suffix};
+use crate::sqlite::{self, failure, with_suffix};
+use crate::state::{migrate, set_level_of_tables};
 use crate::timeline::Timeline;
 
 /// The term and the index of a log entry. A greater value is more recent.

@@ -8,8 +8,8 @@ use common::encryption::Cipher;
 use rusqlite::Connection;
 
 use crate::free_pages::FreePages;
-use crate::sqlite::{self, Sync};
-use crate::state::{remove_if_exists, with_suffix};
+use crate::sqlite::{self, Sync, with_suffix};
+use crate::state::remove_if_exists;
 
 /// Opens the database at `path` for writing, creating it if absent. A power cut may lose its latest commits.
 pub fn open_writer(path: &Path, cipher: &Cipher) -> io::Result<Connection> {

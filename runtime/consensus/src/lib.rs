@@ -7,6 +7,18 @@
 //!
 //! **Never knows**: what a command means. A layer implements [`Machine`]; everything else is the same for all layers.
 //!
+//! A module imports only those in its row or below, and there is no cycle. `cargo xtask tidy` enforces that.
+//!
+//! | layer | modules | contains |
+//! |---|---|---|
+//! | handle | `group` | the API of a running member |
+//! | work | `background`, `hosted`, `rebuild`, `copied` ... | the loops, and the tools for stopped members |
+//! | member | `member`, `propose`, `membership` | the start of a member, its proposals, and the choice of voters |
+//! | transport | `transport` | the messages between members, and their checks |
+//! | storage | `log`, `state`, `history`, `raft`, `cluster_time` | the log, the tables, and their position and time |
+//! | mechanisms | `schema`, `engine`, `sqlite`, `vfs`, `liveness` ... | formats, SQLite, and the evidence of failures |
+//! | base | `machine`, `settings`, `status`, `error`, `health` ... | plain types |
+//!
 //! Read [`machine`] first, then [`group`], then `member/start.rs`, then `schema.rs` for the formats on disk.
 
 #![warn(missing_docs)]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::encryption::MasterKeys;
-use common::net::{Greeting, Network};
+use common::net::Network;
 use common::random::Random;
 use common::shutdown::Shutdown;
 use common::time::Clock;
@@ -14,7 +14,6 @@ use common::tls;
 
 use crate::error::Error;
 use crate::status::MemberRecord;
-use crate::transport::MESSAGE_BYTES_MAX;
 
 /// A value of [`Settings::voters`]: three voters, or five after [`crate::Group::set_promises_two_failures`].
 pub const VOTERS_AUTOMATIC: usize = 0;
@@ -178,12 +177,6 @@ impl Limits {
 }
 
 impl Settings {
-    /// The greeting that this process sends on connections until [`crate::Group::open`] returns
-    /// ([`common::net::reject_connections_until`]).
-    pub fn greeting(&self) -> Greeting {
-        crate::member::data_dir::greeting(&self.directory)
-    }
-
     pub(crate) fn check(&self) -> Result<(), Error> {
         let fail = |reason: &str| Err(Error::Settings { reason: reason.to_owned() });
         let timings = &self.timings;
@@ -210,7 +203,7 @@ impl Settings {
             return fail("readers, scanners, commands_per_entry_max and entries_in_flight_max must be at least 1");
         }
         let message = self.limits.entry_bytes_max + self.limits.command_bytes_max;
-        if message + MESSAGE_OVERHEAD_BYTES > MESSAGE_BYTES_MAX {
+        if message + MESSAGE_OVERHEAD_BYTES > proto::CONTROL_MESSAGE_BYTES_MAX {
             return fail("entry_bytes_max and command_bytes_max together do not fit into a message");
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! Opens SQLite connections with the settings of this crate, runs checkpoints, and converts errors.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use common::encryption::Cipher;
@@ -32,6 +32,13 @@ pub(crate) enum Sync {
     /// A commit survives a crash of the process. A power cut may lose the latest commits. If a commit survives, so do
     /// all earlier commits.
     Normal,
+}
+
+/// The path of a file that belongs to the database at `path`, such as its `-wal`.
+pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    PathBuf::from(name)
 }
 
 /// Opens `path` for writing, creating it if absent.

@@ -6,12 +6,24 @@ use std::collections::BTreeMap;
 use crate::cycles::{Graph, graph, shortest_cycle};
 use crate::tree::{SourceFile, Tree};
 
-const CRATES: [Layers; 3] = [SUPERNODE, CLIENT, MOUNT];
+const CRATES: [Layers; 4] = [SUPERNODE, CONSENSUS, CLIENT, MOUNT];
 
 const SUPERNODE: Layers = Layers {
     sources: "supernode/src/",
     below_features: &[&["core", "config", "metrics"], &["model"], &["context"]],
     above_features: &[&["api", "machine", "background", "metric_sources", "run", "lib"]],
+};
+
+const CONSENSUS: Layers = Layers {
+    sources: "runtime/consensus/src/",
+    below_features: &[
+        &["machine", "timeline", "status", "error", "settings", "figures", "health", "space", "simulation"],
+        &["schema", "engine", "vfs", "sqlite", "free_pages", "blocking", "liveness"],
+        &["log", "state", "history", "raft", "cluster_time"],
+        &["transport"],
+        &["member", "propose", "membership"],
+    ],
+    above_features: &[&["group"]],
 };
 
 const CLIENT: Layers = Layers {

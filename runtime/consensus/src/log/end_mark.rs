@@ -22,7 +22,7 @@ use common::checksum::crc64;
 use common::disk::sync_file;
 
 use crate::schema;
-use crate::state::with_suffix;
+use crate::sqlite::with_suffix;
 
 /// The end position of a log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

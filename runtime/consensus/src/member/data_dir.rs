@@ -16,6 +16,7 @@ use common::net::Greeting;
 use crate::error::Error;
 use crate::member::conversion::{database_files, encrypt_files};
 use crate::schema::{self, ENCRYPTED_IDENTITY_FORMAT, IDENTITY_FORMAT, Identity, Stage};
+use crate::settings::Settings;
 use crate::state::remove_if_exists;
 use crate::vfs::guard::unblock_wal_index;
 
@@ -288,16 +289,19 @@ pub(crate) fn update_identity(path: &Path, change: impl FnOnce(Identity) -> Iden
     write_durably(&path.join(IDENTITY), &schema::seal(&change(read_identity(path)?)), 0o600)
 }
 
-/// The greeting that a process with this directory sends on connections while it is starting.
-pub(crate) fn greeting(path: &Path) -> Greeting {
-    let sealed = match std::fs::read(path.join(IDENTITY)) {
-        Ok(sealed) => sealed,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Greeting::WithoutGroup,
-        Err(_) => return Greeting::Starting,
-    };
-    match schema::unseal::<Identity>("its identity", &sealed) {
-        Ok(identity) if identity.stage() == Stage::Joining => Greeting::WithoutGroup,
-        _ => Greeting::Starting,
+impl Settings {
+    /// The greeting that this process sends on connections until [`crate::Group::open`] returns
+    /// ([`common::net::reject_connections_until`]).
+    pub fn greeting(&self) -> Greeting {
+        let sealed = match std::fs::read(self.directory.join(IDENTITY)) {
+            Ok(sealed) => sealed,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Greeting::WithoutGroup,
+            Err(_) => return Greeting::Starting,
+        };
+        match schema::unseal::<Identity>("its identity", &sealed) {
+            Ok(identity) if identity.stage() == Stage::Joining => Greeting::WithoutGroup,
+            _ => Greeting::Starting,
+        }
     }
 }
 

@@ -14,8 +14,8 @@ use rusqlite::{Connection, OpenFlags, ffi};
 
 use crate::log::{end_mark, rows, wal};
 use crate::member::data_dir::DataDir;
-use crate::sqlite::{failure, is_damage};
-use crate::state::{Files, with_suffix};
+use crate::sqlite::{failure, is_damage, with_suffix};
+use crate::state::Files;
 use crate::vfs;
 
 /// A row that every log has.

@@ -21,8 +21,8 @@ use crate::member::integrity::find_damaged_page;
 use crate::member::own_key::OwnKey;
 use crate::schema::{IDENTITY_FORMAT, Identity, LOG_FORMAT, LogId, Owner, Record, Stage, Vote, invalid, meta_key};
 use crate::settings::Settings;
-use crate::sqlite::failure;
-use crate::state::{Files, MemberRow, StagedState, with_suffix};
+use crate::sqlite::{failure, with_suffix};
+use crate::state::{Files, MemberRow, StagedState};
 use crate::timeline::Timeline;
 
 /// A rebuild advances cluster time by the age of the source plus this margin. The margin is needed because the lost

@@ -14,6 +14,7 @@ use common::encryption::Cipher;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::schema::invalid;
+use crate::sqlite::with_suffix;
 
 const POINTER: &str = "state.current";
 const FIRST: u64 = 1;
@@ -143,12 +144,6 @@ impl Files {
 
 fn sync_path(path: &Path) -> io::Result<()> {
     sync_file(&std::fs::File::open(path)?)
-}
-
-pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(suffix);
-    PathBuf::from(name)
 }
 
 /// Also removes an empty directory, such as the `-shm` of an encrypted database.

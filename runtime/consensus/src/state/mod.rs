@@ -61,7 +61,7 @@ use crate::schema;
 use crate::settings::Settings;
 use crate::sqlite::{failure, open_state_writer};
 use crate::state::applier::Applier;
-pub(crate) use crate::state::files::{Files, remove_if_exists, with_suffix};
+pub(crate) use crate::state::files::{Files, remove_if_exists};
 use crate::state::job::Job;
 pub(crate) use crate::state::member_row::{MemberRow, all_support};
 pub(crate) use crate::state::new_timeline::{StagedState, stored_members, stored_voters};

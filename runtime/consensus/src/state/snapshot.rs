@@ -14,8 +14,8 @@ use rusqlite::Connection;
 use rusqlite::backup::{Backup, StepResult};
 
 use crate::engine::{self, SnapshotMeta};
-use crate::sqlite::{self, failure};
-use crate::state::files::{Files, remove_if_exists, with_suffix};
+use crate::sqlite::{self, failure, with_suffix};
+use crate::state::files::{Files, remove_if_exists};
 use crate::state::tables;
 use crate::vfs::layout::PAGES;
 
