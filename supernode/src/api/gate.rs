@@ -114,11 +114,6 @@ pub(super) fn search(request: &names::SearchRequest) -> Need {
     if request.ignore_case || request.words || request.directories || request.details { BROWSING } else { NOTHING }
 }
 
-pub(super) fn update_bucket(request: &access::UpdateBucketRequest) -> Need {
-    let restricts = request.max_file_size.is_some() || request.allowed_extensions.is_some();
-    if restricts { Need::new(levels::BUCKET_RESTRICTIONS, "bucket restrictions") } else { SHARING }
-}
-
 pub(super) fn configure_bucket(request: &ConfigureBucketRequest) -> Need {
     match request.config.as_ref().map(level_of_config) {
         None | Some(levels::BUCKET_CONFIG) => Need::new(levels::BUCKET_CONFIG, "atomic changes to buckets"),

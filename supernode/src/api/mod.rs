@@ -247,8 +247,6 @@ calls! {
     Access for AccessService {
         create_bucket(sharing::CreateBucketRequest) -> wire::Bucket
             = "CreateBucket" buckets::compat::api::create in changes, needs SHARING, retry replayed;
-        update_bucket(sharing::UpdateBucketRequest) -> wire::Bucket
-            = "UpdateBucket" buckets::compat::api::update in changes, needs update_bucket, retry replayed;
         delete_bucket(sharing::DeleteBucketRequest) -> sharing::Changed
             = "DeleteBucket" buckets::api::delete::handle in changes, needs SHARING;
         remove_user(sharing::RemoveUserRequest) -> sharing::Changed
@@ -440,8 +438,6 @@ calls! {
             = "RecordBackup" backups::api::backup::record in clients, needs BACKUPS;
         list_backups(backup::ListBackupsRequest) -> backup::ListBackupsReply
             = "ListBackups" backups::api::backup::list in clients, needs BACKUPS;
-        list_affected(backup::ListAffectedRequest) -> backup::ListAffectedReply
-            = "ListAffected" crate::losses::api::list::affected in clients, needs BACKUPS;
         reconcile(backup::ReconcileRequest) -> backup::ReconcileReply
             = "Reconcile" backups::api::reconcile::reconcile in clients, needs BACKUPS;
         confirm_recovery(backup::ConfirmRecoveryRequest) -> backup::ConfirmRecoveryReply

@@ -58,7 +58,6 @@ keyed! {
     trash::RestoreRequest;
     trash::EmptyRequest;
     access::CreateBucketRequest;
-    access::UpdateBucketRequest;
     access::CreateKeyRequest, without secret_access_key;
     access::CreateShareRequest, without password;
     access::OpenShareRequest, without secret password unlock;

@@ -343,7 +343,6 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         ),
         "backup.v1.Backups/RecordBackup" => ask!(BackupsClient.record_backup(backup::RecordBackupRequest::default())),
         "backup.v1.Backups/ListBackups" => ask!(BackupsClient.list_backups(backup::ListBackupsRequest::default())),
-        "backup.v1.Backups/ListAffected" => ask!(BackupsClient.list_affected(backup::ListAffectedRequest::default())),
         "loss.v1.Losses/ListReferences" => ask!(LossesClient.list_references(loss::ListReferencesRequest {
             after: None,
             selection: Some(loss::list_references_request::Selection::Unreadable(false)),

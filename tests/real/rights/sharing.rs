@@ -147,7 +147,6 @@ impl Sharing {
             "DeleteBucket" => ask!(delete_bucket(access::DeleteBucketRequest { name })),
             "RemoveUser" => ask!(remove_user(access::RemoveUserRequest { name })),
             "CreateGroup" => ask!(create_group(access::CreateGroupRequest { name: "team".to_owned() })),
-            "UpdateBucket" => ask!(update_bucket(access::UpdateBucketRequest { name, ..Default::default() })),
             "DeleteGroup" => {
                 ask!(delete_group(access::DeleteGroupRequest { name: "doomed".to_owned() }))?;
                 self.create_group("doomed").await;

@@ -46,7 +46,6 @@ macro_rules! service {
 
 service! {
     create_bucket(CreateBucketRequest) -> Bucket;
-    update_bucket(UpdateBucketRequest) -> Bucket;
     delete_bucket(DeleteBucketRequest) -> wire::Changed;
     remove_user(RemoveUserRequest) -> wire::Changed;
     create_group(CreateGroupRequest) -> wire::Changed;

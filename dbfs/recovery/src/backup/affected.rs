@@ -22,7 +22,9 @@ pub(super) struct Affected {
 impl Affected {
     /// Asks the clusters about the content of every name.
     pub(super) async fn find(client: &Client) -> Result<Self, Failure> {
-        let (mut found, mut listing, mut offline) = (Self::default(), client.references(Selection::UnreadableNow), 0);
+        let mut found = Self::default();
+        let mut listing = client.references(Selection::UnreadableNow);
+        let mut offline = 0;
         while let Some(page) = listing.next_page().await? {
             for reference in page {
                 match reference.kind {

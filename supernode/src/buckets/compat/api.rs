@@ -31,23 +31,6 @@ pub(crate) async fn create(call: Call, request: access::CreateBucketRequest) -> 
     read_bucket(&call, session, name).await
 }
 
-pub(crate) async fn update(call: Call, request: access::UpdateBucketRequest) -> Result<wire::Bucket, RpcError> {
-    let session = LoginSession::authenticate(&call).await?;
-    let access::UpdateBucketRequest { name, owner, quota, audit_reads, max_file_size, allowed_extensions } = request;
-    let (sets_quota, quota_bytes) = (quota.is_some(), quota.and_then(|quota| quota.bytes));
-    let change = log::UpdateBucket {
-        name: name.clone(),
-        owner,
-        sets_quota,
-        quota_bytes,
-        audit_reads,
-        max_file_size: max_file_size.map(|limit| log::SizeLimit { bytes: limit.bytes }),
-        allowed_extensions: allowed_extensions.map(|list| log::Extensions { extensions: list.extensions }),
-    };
-    commit(&call, session, Change::UpdateBucket(change)).await?;
-    read_bucket(&call, session, name).await
-}
-
 pub(crate) async fn set_copies(call: Call, request: wire::SetBucketRequest) -> Result<wire::Bucket, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
     session.require_admin(&call.context, "change buckets").await?;

@@ -5,11 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::ids::VersionId;
 use common::time::ClusterTime;
-use proto::backup::v1::{ListAffectedReply, ListAffectedRequest};
 use proto::error::{ErrorCode, RpcError};
 use proto::loss::v1 as wire;
+use proto::loss::v1::Position;
 use proto::loss::v1::list_references_request::Selection;
-use proto::loss::v1::{Kind, Position};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use rusqlite::Connection;
@@ -53,7 +52,7 @@ pub(crate) async fn handle(
     request: wire::ListReferencesRequest,
 ) -> Result<wire::ListReferencesReply, RpcError> {
     let context = &call.context;
-    authorize(&call).await?;
+    LoginSession::authenticate(&call).await?.require_admin(context, "list the files of stored content").await?;
     let (is_first, after) = (request.after.is_none(), request.after.unwrap_or_default());
     convert::check_number(after.number)?;
     let (filter, incomplete_because) = match request.selection {
@@ -87,25 +86,6 @@ pub(crate) async fn handle(
     let now = context.now();
     let reply = call.scan(move |tables| Ok(list(tables, &filter, &after, now)?)).await?;
     Ok(wire::ListReferencesReply { incomplete_because, ..reply })
-}
-
-/// Serves `ListAffected`, which lists only current files.
-pub(crate) async fn affected(call: Call, request: ListAffectedRequest) -> Result<ListAffectedReply, RpcError> {
-    authorize(&call).await?;
-    let number = convert::check_number(request.directory_id)?;
-    let (after, now) = (Position { kind: Kind::Current.into(), number, name: request.name }, call.context.now());
-    let (filter, _) = verify_page(&call, after.clone()).await?;
-    let reply = call.scan(move |tables| Ok(list(tables, &filter, &after, now)?)).await?;
-    let is_affected = |it: &wire::Reference| it.kind() == Kind::Current && it.cause() != wire::Cause::Offline;
-    let next = reply.next.filter(|next| next.kind() == Kind::Current);
-    Ok(ListAffectedReply {
-        paths: reply.references.into_iter().filter(is_affected).map(|reference| reference.path).collect(),
-        next: next.map(|next| ListAffectedRequest { directory_id: next.number, name: next.name }),
-    })
-}
-
-async fn authorize(call: &Call) -> Result<(), RpcError> {
-    LoginSession::authenticate(call).await?.require_admin(&call.context, "list the files of stored content").await
 }
 
 /// Asks the clusters about the blobs of the page. Also returns why their answers may be incomplete.

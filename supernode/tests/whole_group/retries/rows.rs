@@ -100,7 +100,6 @@ async fn change_users(table: &mut Table) {
 
 async fn change_buckets(table: &mut Table) {
     table.row(message!(access::CreateBucketRequest { name: "data" })).await;
-    table.row(message!(access::UpdateBucketRequest { name: "data", audit_reads: true })).await;
     assert_eq!(table.row(message!(names::SetBucketRequest { name: "data", copies: 3_u32 })).await.copies, 3);
     table.row(message!(replication::SetClusterPolicyRequest { bucket: "data", clusters: 1 })).await;
     let config = message!(buckets::BucketConfig { copies: 2 });
