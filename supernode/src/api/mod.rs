@@ -385,9 +385,6 @@ calls! {
 
 calls! {
     Replication for ReplicationService {
-        set_cluster_policy(copies::SetClusterPolicyRequest) -> wire::Bucket
-            = "SetClusterPolicy" replication::api::admin::set_cluster_policy in clients, needs REPLICATION,
-            retry replayed;
         drain_cluster(copies::DrainClusterRequest) -> wire::ReplicationStatus
             = "DrainCluster" replication::api::admin::drain in clients, needs REPLICATION, retry recorded;
         limit_replication(copies::LimitReplicationRequest) -> wire::ReplicationStatus

@@ -65,7 +65,6 @@ keyed! {
     kv::UpdateStoreRequest;
     kv::RestoreStoreRequest;
     kv::RecoverStoreRequest;
-    replication::SetClusterPolicyRequest, unless dry_run;
     replication::DrainClusterRequest, unless dry_run;
     replication::LimitReplicationRequest;
     replication::LinkClustersRequest, unless dry_run;

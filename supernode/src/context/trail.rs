@@ -203,7 +203,7 @@ fn action(call: &str) -> String {
         "SetRole" => "user.role",
         "SetQuota" => "user.quota",
         "CreateBucket" => "bucket.create",
-        "ConfigureBucket" | "SetBucket" | "SetClusterPolicy" => "bucket.set",
+        "ConfigureBucket" | "SetBucket" => "bucket.set",
         "ListSnapshots" => "snapshot.list",
         "DiffSnapshots" => "snapshot.diff",
         "ChangeSnapshot" => "snapshot.change",

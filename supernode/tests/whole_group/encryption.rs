@@ -6,12 +6,12 @@ use common::encryption::MasterKeys;
 use common::error::Kind;
 use common::net::Network;
 use dbfs_tests::eventually;
+use proto::buckets::v1::buckets_client::BucketsClient;
+use proto::buckets::v1::{BucketConfig, ConfigureBucketRequest};
 use proto::kv::v1::CreateStoreRequest;
 use proto::kv::v1::stores_client::StoresClient;
 use proto::names::v1::NodeState;
 use proto::registry::v1::{HeartbeatReply, HeartbeatRequest};
-use proto::replication::v1::SetClusterPolicyRequest;
-use proto::replication::v1::replication_client::ReplicationClient;
 use service::cluster_levels::KV_STORES;
 use tonic::transport::Channel;
 
@@ -61,8 +61,9 @@ async fn report_nodes(cluster: &mut Cluster, has_key: Option<bool>) -> Heartbeat
 async fn cluster_copies_files_only_after_a_node_has_reported_a_key() {
     let mut world = World::start().await;
     report_nodes(&mut world.beta, Some(true)).await;
-    let policy = SetClusterPolicyRequest { bucket: "root".to_owned(), clusters: Some(2), ..Default::default() };
-    ReplicationClient::new(world.channel.clone()).set_cluster_policy(world.root.request(policy)).await.unwrap();
+    let config = Some(BucketConfig { clusters: Some(2), ..Default::default() });
+    let request = ConfigureBucketRequest { name: "root".to_owned(), config, ..Default::default() };
+    BucketsClient::new(world.channel.clone()).configure_bucket(world.root.request(request)).await.unwrap();
 
     for (has_key, replicates) in [(None, false), (Some(false), false), (Some(true), true)] {
         assert_eq!(report_nodes(&mut world.beta, has_key).await.replicates, replicates, "{has_key:?}");

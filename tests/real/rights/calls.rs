@@ -288,13 +288,6 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "names.v1.Names/RetireCluster" => {
             ask!(NamesClient.retire_cluster(names::RetireClusterRequest { name: "alpha".to_owned() }))
         }
-        "replication.v1.Replication/SetClusterPolicy" => {
-            ask!(ReplicationClient.set_cluster_policy(replication::SetClusterPolicyRequest {
-                bucket: "owner".to_owned(),
-                clusters: Some(1),
-                ..Default::default()
-            }))
-        }
         // The only cluster cannot be drained, so the request fails after the permission check.
         "replication.v1.Replication/DrainCluster" => ask!(
             ReplicationClient

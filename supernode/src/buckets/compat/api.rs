@@ -1,4 +1,4 @@
-//! Handles the older RPCs. Those for cluster and tier policies are in `replication/api/admin.rs` and `tiers/api.rs`.
+//! Handles the older RPCs. That for tier policies is in `tiers/api.rs`.
 
 use proto::access::v1 as access;
 use proto::error::RpcError;
@@ -44,7 +44,7 @@ pub(crate) async fn set_copies(call: Call, request: wire::SetBucketRequest) -> R
 }
 
 /// Reads the bucket from this leader's tables.
-pub(crate) async fn read_bucket(call: &Call, session: LoginSession, name: String) -> Result<wire::Bucket, RpcError> {
+async fn read_bucket(call: &Call, session: LoginSession, name: String) -> Result<wire::Bucket, RpcError> {
     call.context.read_local(move |tables| describe(tables, session.caller(tables)?, &name)).await
 }
 

@@ -9,7 +9,6 @@ use proto::names_log::v1::command::Body as Command;
 use proto::replication::v1 as wire;
 use rusqlite::Connection;
 
-use crate::buckets::compat::api::read_bucket;
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::context::names_group::unexpected_reply;
@@ -91,15 +90,15 @@ async fn authorize(call: &Call) -> Result<LoginSession, RpcError> {
 }
 
 /// Commits `change`, or only checks it.
-pub(crate) async fn commit(call: &Call, change: Change, dry_run: bool) -> Result<LoginSession, RpcError> {
-    let (context, session) = (&call.context, authorize(call).await?);
+pub(crate) async fn commit(call: &Call, change: Change, dry_run: bool) -> Result<(), RpcError> {
+    let context = &call.context;
+    let session = authorize(call).await?;
     if dry_run {
-        return call.read(move |tables| validate_replication_change(tables, &change).map(|_| session)).await;
+        return call.read(move |tables| validate_replication_change(tables, &change).map(drop)).await;
     }
     *context.copies.changed_at.lock() = context.clock.now();
     let command = log::ChangeReplication { caller: Some(session.to_log_caller()), change: Some(change) };
-    session.propose(call, Command::ChangeReplication(command)).await?;
-    Ok(session)
+    session.propose(call, Command::ChangeReplication(command)).await.map(drop)
 }
 
 async fn read_status(call: &Call) -> Result<names::ReplicationStatus, RpcError> {
@@ -139,14 +138,4 @@ fn route(context: &Context, overview: &Overview, total: &Total) -> names::Replic
     };
     let [source, target] = ends.map(|end| end.map(|one| one.name.clone()).unwrap_or_default());
     names::ReplicationRoute { source, target, files: total.files, bytes: total.bytes, problem }
-}
-
-pub(crate) async fn set_cluster_policy(
-    call: Call,
-    request: wire::SetClusterPolicyRequest,
-) -> Result<names::Bucket, RpcError> {
-    let wire::SetClusterPolicyRequest { bucket, clusters, sync, dry_run } = request;
-    let policy = log::SetClusterPolicy { bucket: bucket.clone(), clusters, sync };
-    let session = commit(&call, Change::Policy(policy), dry_run).await?;
-    read_bucket(&call, session, bucket).await
 }

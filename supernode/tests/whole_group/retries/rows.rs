@@ -101,7 +101,6 @@ async fn change_users(table: &mut Table) {
 async fn change_buckets(table: &mut Table) {
     table.row(message!(access::CreateBucketRequest { name: "data" })).await;
     assert_eq!(table.row(message!(names::SetBucketRequest { name: "data", copies: 3_u32 })).await.copies, 3);
-    table.row(message!(replication::SetClusterPolicyRequest { bucket: "data", clusters: 1 })).await;
     let config = message!(buckets::BucketConfig { copies: 2 });
     table.row(message!(buckets::ConfigureBucketRequest { name: "data", config })).await;
     let policy = tier::change::Change::Policy(message!(tier::SetPolicy { bucket: "data", tier: String::new() }));
