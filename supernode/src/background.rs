@@ -29,7 +29,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
 
     loops.start(every(second, "signing_keys"), signing_keys::refresh);
     loops.start(every(second, "revoked_keys"), revoked_keys::refresh);
-    loops.start(every(second, "search_index"), |it| since(levels::SEARCH_INDEX, it, search::background::update));
+    loops.start(every(second, "search_index"), search::background::update);
     loops.start(every(second, "peer_encryption"), peer_encryption::inspect);
     loops.start(every(second, "caller_links"), caller_links::check);
     loops.start_own(clusters::background::run);
@@ -38,9 +38,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops.start(every(second * 10, "census"), |it| run_as_leader(it, census::count));
 
     loops.start(every(second * 10, "admin_bootstrap"), |it| run_as_leader(it, admin_bootstrap::create));
-    loops.start(every(second * 10, "admin_key"), |it| {
-        since(levels::CHOSEN_KEYS, it, |it| run_as_leader(it, admin_key::ensure))
-    });
+    loops.start(every(second * 10, "admin_key"), |it| run_as_leader(it, admin_key::ensure));
     loops.start(every(second, "key_ages"), |it| since(levels::WALL_EXPIRY, it, |it| run_as_leader(it, key_ages::date)));
     loops.start(every(second / 2, "persist_sessions"), |it| run_as_leader(it, persist_sessions::record));
     loops.start(every(tidy, "session_expiry"), |it| run_as_leader(it, session_expiry::expire));
@@ -61,7 +59,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     let loss_check = every(second, "loss_check").or_on_notify(&context.losses.check_due);
     loops.start(loss_check, |it| run_as_leader(it, losses::background::check));
     let loss_watch = every(second, "loss_watch").or_on_notify(&context.losses.watch_due);
-    loops.start(loss_watch, |it| since(levels::LOST_CONTENT, it, |it| run_as_leader(it, losses::background::watch)));
+    loops.start(loss_watch, |it| run_as_leader(it, losses::background::watch));
     loops.start_own(webhooks::background::scheduler::run);
     loops.start(every(second, "watch_tiers"), |it| run_as_leader(it, tiers::background::watch));
     loops.start(every(tiers::claim::period(context), "tier_claim"), |it| run_as_leader(it, tiers::claim::refresh));
@@ -69,11 +67,9 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops.start(every(second, "backup"), |it| run_as_leader(it, backups::background::write_if_due));
     loops.start(every(tidy, "backup_status"), |it| run_as_leader(it, backups::background::refresh_metrics));
     let lifecycle = every(context.config.timings.lifecycle_period.get(), "lifecycle").or_on_notify(&context.expiry_due);
-    loops.start(lifecycle, |it| since(levels::OBJECTS, it, |it| run_as_leader(it, objects::background::expire)));
+    loops.start(lifecycle, |it| run_as_leader(it, objects::background::expire));
     let snapshots_due = every(second * 5, "snapshots").or_on_notify(&context.snapshots_due);
-    loops.start(snapshots_due, |it| {
-        since(levels::SNAPSHOTS, it, |it| run_as_leader(it, snapshots::background::maintain))
-    });
+    loops.start(snapshots_due, |it| run_as_leader(it, snapshots::background::maintain));
     let space_purge = every(tidy, "space_purge").or_on_notify(&context.purge_due);
     loops.start(space_purge, |it| run_as_leader(it, space::background::purge));
     let thinning = every(context.config.timings.lifecycle_period.get(), "thinning");

@@ -103,14 +103,12 @@ fn set_census_metrics(metrics: &CensusMetrics, census: &UsageStats) {
     }
     metrics.users.set([], census.users as f64);
     metrics.near_quota.set([], census.users_near_quota as f64);
-    if let Some(access) = census.access {
-        metrics.buckets.set([], access.buckets as f64);
-        metrics.groups.set([], access.groups as f64);
-        metrics.grants.set([], access.grants as f64);
-        metrics.public_grants.set([], access.public_grants as f64);
-        metrics.access_keys.set([], access.access_keys as f64);
-        metrics.audit_bytes.set([], access.audit_bytes as f64);
-    }
+    metrics.buckets.set([], census.access.buckets as f64);
+    metrics.groups.set([], census.access.groups as f64);
+    metrics.grants.set([], census.access.grants as f64);
+    metrics.public_grants.set([], census.access.public_grants as f64);
+    metrics.access_keys.set([], census.access.access_keys as f64);
+    metrics.audit_bytes.set([], census.access.audit_bytes as f64);
     if let Some(space) = &census.space {
         metrics.room.set([], space.room_bytes as f64);
         metrics.room_capacity.set([], space.capacity_bytes as f64);
@@ -127,12 +125,10 @@ fn set_census_metrics(metrics: &CensusMetrics, census: &UsageStats) {
             metrics.space.set([part], bytes as f64);
         }
     }
-    if let Some(status) = &census.snapshots {
-        metrics.snapshots.set([], status.snapshots as f64);
-        metrics.snapshot_bytes.set([], status.held_bytes as f64);
-        metrics.schedules_overdue.set([], status.overdue_buckets.len() as f64);
-        metrics.restores.set([], status.restoring_buckets.len() as f64);
-    }
+    metrics.snapshots.set([], census.snapshots.snapshots as f64);
+    metrics.snapshot_bytes.set([], census.snapshots.held_bytes as f64);
+    metrics.schedules_overdue.set([], census.snapshots.overdue_buckets.len() as f64);
+    metrics.restores.set([], census.snapshots.restoring_buckets.len() as f64);
     for user in &census.largest {
         metrics.used.set([&user.name], user.used_bytes as f64);
         if let Some(quota) = user.quota_bytes {

@@ -50,7 +50,6 @@ use crate::access::api::{
     create_user, get_ticket_rules, list_users, login, logout, set_password, set_quota, set_role, set_user_enabled,
     who_am_i,
 };
-use crate::api::gate::Gate as _;
 use crate::clusters::api::{heartbeat, order_node, retire_cluster, set_repair};
 use crate::context::call::{Call, serve};
 use crate::context::{Context, retries};
@@ -144,12 +143,12 @@ macro_rules! handler {
 
 /// Implements a gRPC service. Each call is counted under its name, admitted to a lane, and answered by a handler
 /// function in its module. A call takes one permit of the lane, or as many permits as `$weight` computes from the
-/// request. `$gate` and `$fit` are items of `gate.rs`, and `$retry` is a wrapper of `context/retries.rs`. `$finish`
-/// runs after the permits are released.
+/// request. `$gate` is a function of `gate.rs`, and `$retry` is a wrapper of `context/retries.rs`. `$finish` runs
+/// after the permits are released.
 macro_rules! calls {
     ($service:ident for $server:ident {
         $($call:ident($request:ty) -> $reply:ty = $name:literal $($module:ident)::+ in $lane:ident
-            $(* $weight:path)? $(, needs $gate:ident $(, fit $fit:ident)?)? $(, retry $retry:ident)?
+            $(* $weight:path)? $(, needs $gate:ident)? $(, retry $retry:ident)?
             $(, then $finish:path)?;)+
     }) => {
         server::calls! { $service for $server(Context) {
@@ -159,11 +158,7 @@ macro_rules! calls {
                 let handle = handler!($($module)::+);
                 $(let handle = move |call: Call, request: $request| retries::$retry(call, request, handle);)?
                 $(let handle = move |call: Call, request: $request| async move {
-                    gate::$gate.need(&request).confirm(&call.context).await?;
-                    $(
-                        let mut request = request;
-                        gate::$fit(&mut request, call.context.group.level());
-                    )?
+                    gate::$gate(&request).confirm(&call.context).await?;
                     handle(call, request).await
                 };)?
                 let answer = serve(context, lane, $name, request, handle).await;
@@ -178,8 +173,7 @@ calls! { Names for NamesService {
     hello(wire::HelloRequest) -> wire::HelloReply = "Hello" hello in lookups;
     login(wire::LoginRequest) -> wire::LoginReply = "Login" login in clients, then login::delay_refusal;
     who_am_i(wire::WhoAmIRequest) -> wire::User = "WhoAmI" who_am_i in lookups;
-    create_user(wire::CreateUserRequest) -> wire::User
-            = "CreateUser" create_user in clients, needs create_user, retry replayed;
+    create_user(wire::CreateUserRequest) -> wire::User = "CreateUser" create_user in clients, retry replayed;
     list_users(wire::ListUsersRequest) -> wire::ListUsersReply = "ListUsers" list_users in clients;
     set_password(wire::SetPasswordRequest) -> wire::User = "SetPassword" set_password in clients, retry replayed;
     set_user_enabled(wire::SetUserEnabledRequest) -> wire::User
@@ -205,15 +199,14 @@ calls! { Names for NamesService {
     resolve(wire::ResolveRequest) -> wire::ResolveReply = "Resolve" resolve in lookups;
     report_cache_use(wire::ReportCacheUseRequest) -> wire::ReportCacheUseReply
             = "ReportCacheUse" report_cache_use in lookups;
-    stat(wire::StatRequest) -> wire::Entry = "Stat" stat in lookups, needs stat;
-    list(wire::ListRequest) -> wire::ListReply = "List" list in clients, needs list;
-    search(wire::SearchRequest) -> wire::SearchReply = "Search" search::api::handle in clients, needs search;
+    stat(wire::StatRequest) -> wire::Entry = "Stat" stat in lookups;
+    list(wire::ListRequest) -> wire::ListReply = "List" list in clients;
+    search(wire::SearchRequest) -> wire::SearchReply = "Search" search::api::handle in clients;
     make_directory(wire::MakeDirectoryRequest) -> wire::Entry
             = "MakeDirectory" make_directory in changes, needs make_directory, retry replayed;
     rename(wire::RenameRequest) -> wire::Entry = "Rename" rename in changes, retry replayed;
     delete(wire::DeleteRequest) -> wire::DeleteReply = "Delete" delete in changes, retry replayed;
-    batch_stat(wire::BatchStatRequest) -> wire::BatchStatReply
-            = "BatchStat" batch_stat in lookups * weight::batch_stat, needs batch_stat;
+    batch_stat(wire::BatchStatRequest) -> wire::BatchStatReply = "BatchStat" batch_stat in lookups * weight::batch_stat;
     batch_resolve(wire::BatchResolveRequest) -> wire::BatchResolveReply
             = "BatchResolve" batch_resolve in lookups * weight::batch_resolve;
     batch_delete(wire::BatchDeleteRequest) -> wire::BatchDeleteReply
@@ -232,11 +225,9 @@ calls! { Registry for RegistryService {
     heartbeat(registry::HeartbeatRequest) -> registry::HeartbeatReply = "Heartbeat" heartbeat in clusters;
     publish(registry::PublishRequest) -> registry::PublishReply = "Publish" publish in clusters;
     begin_moves(registry::BeginMovesRequest) -> registry::BeginMovesReply = "BeginMoves" begin_moves in clusters;
-    poll_copies(registry::PollCopiesRequest) -> registry::PollCopiesReply
-            = "PollCopies" poll_copies in clusters, needs REPLICATION;
-    poll_folds(registry::PollFoldsRequest) -> registry::PollFoldsReply
-            = "PollFolds" folds::api::poll in clusters, needs PATCHES;
-    read_fold(registry::ReadFoldRequest) -> wire::ResolveReply = "ReadFold" folds::api::read in clusters, needs PATCHES;
+    poll_copies(registry::PollCopiesRequest) -> registry::PollCopiesReply = "PollCopies" poll_copies in clusters;
+    poll_folds(registry::PollFoldsRequest) -> registry::PollFoldsReply = "PollFolds" folds::api::poll in clusters;
+    read_fold(registry::ReadFoldRequest) -> wire::ResolveReply = "ReadFold" folds::api::read in clusters;
     get_tier_rules(registry::TierRulesRequest) -> registry::TierRulesReply
             = "GetTierRules" tiers::api::rules in clusters;
     get_ticket_rules(registry::TicketRulesRequest) -> registry::TicketRules
@@ -246,132 +237,118 @@ calls! { Registry for RegistryService {
 calls! {
     Access for AccessService {
         create_bucket(sharing::CreateBucketRequest) -> wire::Bucket
-            = "CreateBucket" buckets::compat::api::create in changes, needs SHARING, retry replayed;
+            = "CreateBucket" buckets::compat::api::create in changes, retry replayed;
         delete_bucket(sharing::DeleteBucketRequest) -> sharing::Changed
-            = "DeleteBucket" buckets::api::delete::handle in changes, needs SHARING;
+            = "DeleteBucket" buckets::api::delete::handle in changes;
         remove_user(sharing::RemoveUserRequest) -> sharing::Changed
-            = "RemoveUser" access::api::groups::remove_user in changes, needs SHARING;
+            = "RemoveUser" access::api::groups::remove_user in changes;
         create_group(sharing::CreateGroupRequest) -> sharing::Changed
-            = "CreateGroup" access::api::groups::create in changes, needs SHARING;
+            = "CreateGroup" access::api::groups::create in changes;
         delete_group(sharing::DeleteGroupRequest) -> sharing::Changed
-            = "DeleteGroup" access::api::groups::delete in changes, needs SHARING;
+            = "DeleteGroup" access::api::groups::delete in changes;
         change_members(sharing::ChangeMembersRequest) -> sharing::Changed
-            = "ChangeMembers" access::api::groups::change_members in changes, needs SHARING;
+            = "ChangeMembers" access::api::groups::change_members in changes;
         list_groups(sharing::ListGroupsRequest) -> sharing::ListGroupsReply
-            = "ListGroups" access::api::groups::list in clients, needs SHARING;
+            = "ListGroups" access::api::groups::list in clients;
         change_grant(sharing::ChangeGrantRequest) -> sharing::Changed
             = "ChangeGrant" access::api::grants::change in changes, needs change_grant;
         list_grants(sharing::ListGrantsRequest) -> sharing::ListGrantsReply
-            = "ListGrants" access::api::grants::list in clients, needs list_grants;
-        explain(sharing::ExplainRequest) -> sharing::ExplainReply
-            = "Explain" access::api::grants::explain in clients, needs SHARING;
+            = "ListGrants" access::api::grants::list in clients;
+        explain(sharing::ExplainRequest) -> sharing::ExplainReply = "Explain" access::api::grants::explain in clients;
         create_key(sharing::CreateKeyRequest) -> sharing::CreateKeyReply
-            = "CreateKey" access::api::keys::create in changes, needs create_key, retry identified;
-        list_keys(sharing::ListKeysRequest) -> sharing::ListKeysReply
-            = "ListKeys" access::api::keys::list in lookups, needs SHARING;
-        revoke_key(sharing::RevokeKeyRequest) -> sharing::Changed
-            = "RevokeKey" access::api::keys::revoke in changes, needs SHARING;
+            = "CreateKey" access::api::keys::create in changes, retry identified;
+        list_keys(sharing::ListKeysRequest) -> sharing::ListKeysReply = "ListKeys" access::api::keys::list in lookups;
+        revoke_key(sharing::RevokeKeyRequest) -> sharing::Changed = "RevokeKey" access::api::keys::revoke in changes;
         login_with_key(sharing::LoginWithKeyRequest) -> wire::LoginReply
-            = "LoginWithKey" access::api::keys::login in lookups, needs KEY_LOGIN, then login::delay_refusal;
+            = "LoginWithKey" access::api::keys::login in lookups, then login::delay_refusal;
         login_anonymously(sharing::LoginAnonymouslyRequest) -> wire::LoginReply
-            = "LoginAnonymously" access::api::public::login in lookups, needs ANONYMOUS_LOGIN;
+            = "LoginAnonymously" access::api::public::login in lookups;
         describe_sso(sharing::DescribeSsoRequest) -> sharing::DescribeSsoReply
             = "DescribeSso" sso::api::describe in lookups;
-        begin_sso(sharing::BeginSsoRequest) -> sharing::BeginSsoReply
-            = "BeginSso" sso::api::begin in sso_logins, needs SINGLE_SIGN_ON;
-        finish_sso(sharing::FinishSsoRequest) -> sharing::FinishSsoReply
-            = "FinishSso" sso::api::finish in sso_logins, needs SINGLE_SIGN_ON;
+        begin_sso(sharing::BeginSsoRequest) -> sharing::BeginSsoReply = "BeginSso" sso::api::begin in sso_logins;
+        finish_sso(sharing::FinishSsoRequest) -> sharing::FinishSsoReply = "FinishSso" sso::api::finish in sso_logins;
         list_identities(sharing::ListIdentitiesRequest) -> sharing::ListIdentitiesReply
             = "ListIdentities" sso::identities::list in clients;
-        relink_user(sharing::RelinkUserRequest) -> sharing::Changed
-            = "RelinkUser" sso::identities::relink in changes, needs RELINKS;
+        relink_user(sharing::RelinkUserRequest) -> sharing::Changed = "RelinkUser" sso::identities::relink in changes;
         create_share(sharing::CreateShareRequest) -> sharing::Share
-            = "CreateShare" access::api::shares::create in changes, needs create_share, fit share_lifetime,
-            retry replayed;
+            = "CreateShare" access::api::shares::create in changes, retry replayed;
         list_shares(sharing::ListSharesRequest) -> sharing::ListSharesReply
-            = "ListShares" access::api::shares::list in clients, needs SHARE_LINKS;
+            = "ListShares" access::api::shares::list in clients;
         list_shares_below(sharing::ListSharesBelowRequest) -> sharing::ListSharesBelowReply
-            = "ListSharesBelow" access::api::shares::list_below in clients, needs LINKS_BY_PATH;
+            = "ListSharesBelow" access::api::shares::list_below in clients;
         revoke_share(sharing::RevokeShareRequest) -> sharing::Changed
-            = "RevokeShare" access::api::shares::revoke in changes, needs SHARE_LINKS;
+            = "RevokeShare" access::api::shares::revoke in changes;
         open_share(sharing::OpenShareRequest) -> sharing::OpenShareReply
-            = "OpenShare" access::api::shares::open in clients, needs SHARE_LINKS, retry identified;
+            = "OpenShare" access::api::shares::open in clients, retry identified;
         save_upload_progress(sharing::SaveUploadProgressRequest) -> sharing::Changed
-            = "SaveUploadProgress" uploads::api::progress::save in changes, needs UPLOAD_PROGRESS;
+            = "SaveUploadProgress" uploads::api::progress::save in changes;
         load_upload_progress(sharing::LoadUploadProgressRequest) -> sharing::LoadUploadProgressReply
-            = "LoadUploadProgress" uploads::api::progress::load in clients, needs UPLOAD_PROGRESS;
-        read_audit(sharing::ReadAuditRequest) -> sharing::ReadAuditReply
-            = "ReadAudit" audit::api::read in clients, needs SHARING;
+            = "LoadUploadProgress" uploads::api::progress::load in clients;
+        read_audit(sharing::ReadAuditRequest) -> sharing::ReadAuditReply = "ReadAudit" audit::api::read in clients;
     }
 }
 
 calls! {
     Objects for ObjectsService {
         authenticate(object::AuthenticateRequest) -> object::AuthenticateReply
-            = "Authenticate" objects::api::for_gateways::authenticate in lookups, needs OBJECTS;
+            = "Authenticate" objects::api::for_gateways::authenticate in lookups;
         get_cors_rules(object::GetCorsRulesRequest) -> object::CorsRules
-            = "GetCorsRules" objects::api::for_gateways::cors_rules in lookups, needs OBJECTS;
+            = "GetCorsRules" objects::api::for_gateways::cors_rules in lookups;
         get_bucket_settings(object::GetBucketSettingsRequest) -> object::GetBucketSettingsReply
-            = "GetBucketSettings" objects::api::get::bucket_settings in lookups, needs OBJECTS;
+            = "GetBucketSettings" objects::api::get::bucket_settings in lookups;
         get_object(object::GetObjectRequest) -> object::GetObjectReply
-            = "GetObject" objects::api::get::object in lookups, needs OBJECTS, fit object_path;
+            = "GetObject" objects::api::get::object in lookups;
         batch_get_object(object::BatchGetObjectRequest) -> object::BatchGetObjectReply
-            = "BatchGetObject" objects::api::get::batch in lookups * weight::batch_get_object, needs OBJECT_BATCHES;
+            = "BatchGetObject" objects::api::get::batch in lookups * weight::batch_get_object;
         list_objects(object::ListObjectsRequest) -> object::ListObjectsReply
-            = "ListObjects" objects::api::list::objects in clients, needs OBJECTS;
+            = "ListObjects" objects::api::list::objects in clients;
         list_multipart_uploads(object::ListMultipartUploadsRequest) -> object::ListMultipartUploadsReply
-            = "ListMultipartUploads" objects::api::list::multipart_uploads in clients, needs OBJECTS;
+            = "ListMultipartUploads" objects::api::list::multipart_uploads in clients;
         list_parts(object::ListPartsRequest) -> object::ListPartsReply
-            = "ListParts" objects::api::list::parts in clients, needs OBJECTS;
+            = "ListParts" objects::api::list::parts in clients;
         find_import(object::FindImportRequest) -> object::FindImportReply
-            = "FindImport" objects::api::find_import::handle in lookups, needs PAST_IMPORTS;
+            = "FindImport" objects::api::find_import::handle in lookups, needs find_import;
         change_objects(object::ChangeObjectsRequest) -> object::ChangeObjectsReply
-            = "ChangeObjects" objects::api::change::handle in changes * weight::change_objects,
-            needs change_objects, fit change_options;
+            = "ChangeObjects" objects::api::change::handle in changes * weight::change_objects, needs change_objects;
     }
 }
 
 calls! {
     Mounts for MountsService {
         // Takes its permit for lookups only after it has waited for pending changes.
-        lookup(mount::LookupRequest) -> mount::LookupReply
-            = "Lookup" mounts::api::read::lookup in clients, needs MOUNTS;
+        lookup(mount::LookupRequest) -> mount::LookupReply = "Lookup" mounts::api::read::lookup in clients;
         read_directory(mount::ReadDirectoryRequest) -> mount::ReadDirectoryReply
-            = "ReadDirectory" mounts::api::read::directory in clients, needs read_directory;
-        get_space(mount::GetSpaceRequest) -> mount::Space
-            = "GetSpace" mounts::api::read::space in lookups, needs MOUNTS;
+            = "ReadDirectory" mounts::api::read::directory in clients;
+        get_space(mount::GetSpaceRequest) -> mount::Space = "GetSpace" mounts::api::read::space in lookups;
         change_files(mount::ChangeFilesRequest) -> mount::ChangeFilesReply
-            = "ChangeFiles" mounts::api::change_files::handle in changes * weight::change_files, needs MOUNTS;
+            = "ChangeFiles" mounts::api::change_files::handle in changes * weight::change_files;
         // A renewal must not wait behind the mount's own changes.
         register(mount::RegisterRequest) -> mount::RegisterReply
-            = "Register" mounts::api::register::handle in clients, needs register, retry replayed;
+            = "Register" mounts::api::register::handle in clients, retry replayed;
         list_mounts(mount::ListMountsRequest) -> mount::ListMountsReply
-            = "ListMounts" mounts::api::read::mounts in clients, needs MOUNTS;
+            = "ListMounts" mounts::api::read::mounts in clients;
         break_lease(mount::BreakLeaseRequest) -> mount::BreakLeaseReply
-            = "BreakLease" mounts::api::register::break_lease in clients, needs MOUNTS;
-        delegate(mount::DelegateRequest) -> mount::DelegateReply
-            = "Delegate" delegations::api::grant in changes, needs DELEGATIONS;
+            = "BreakLease" mounts::api::register::break_lease in clients;
+        delegate(mount::DelegateRequest) -> mount::DelegateReply = "Delegate" delegations::api::grant in changes;
         poll_delegations(mount::PollDelegationsRequest) -> mount::PollDelegationsReply
-            = "PollDelegations" delegations::api::poll in polls, needs DELEGATIONS;
+            = "PollDelegations" delegations::api::poll in polls;
         return_delegations(mount::ReturnDelegationsRequest) -> mount::ReturnDelegationsReply
-            = "ReturnDelegations" delegations::api::give_back in clients, needs DELEGATIONS;
+            = "ReturnDelegations" delegations::api::give_back in clients;
     }
 }
 
 calls! {
     Stores for StoresService {
         create_store(kv::CreateStoreRequest) -> kv::Store
-            = "CreateStore" stores::api::change::create in changes, needs STORES, retry replayed;
+            = "CreateStore" stores::api::change::create in changes, retry replayed;
         update_store(kv::UpdateStoreRequest) -> kv::Store
-            = "UpdateStore" stores::api::change::update in changes, needs STORES, retry replayed;
-        drop_store(kv::DropStoreRequest) -> kv::DropStoreReply
-            = "DropStore" stores::api::change::delete in changes, needs STORES, fit permanent_drop;
+            = "UpdateStore" stores::api::change::update in changes, retry replayed;
+        drop_store(kv::DropStoreRequest) -> kv::DropStoreReply = "DropStore" stores::api::change::delete in changes;
         restore_store(kv::RestoreStoreRequest) -> kv::Store
-            = "RestoreStore" stores::api::change::restore in changes, needs DROPPED_STORES, retry replayed;
-        purge_store(kv::PurgeStoreRequest) -> kv::DropStoreReply
-            = "PurgeStore" stores::api::change::purge in changes, needs DROPPED_STORES;
+            = "RestoreStore" stores::api::change::restore in changes, retry replayed;
+        purge_store(kv::PurgeStoreRequest) -> kv::DropStoreReply = "PurgeStore" stores::api::change::purge in changes;
         recover_store(kv::RecoverStoreRequest) -> kv::Store
-            = "RecoverStore" stores::api::recover::handle in changes, needs STORE_RECOVERY, retry recorded;
+            = "RecoverStore" stores::api::recover::handle in changes, retry recorded;
         list_stores(kv::ListStoresRequest) -> kv::ListStoresReply = "ListStores" stores::api::list::handle in clients;
         open_store(kv::OpenStoreRequest) -> kv::OpenStoreReply = "OpenStore" stores::api::open::handle in lookups;
     }
@@ -386,15 +363,15 @@ calls! {
 calls! {
     Replication for ReplicationService {
         drain_cluster(copies::DrainClusterRequest) -> wire::ReplicationStatus
-            = "DrainCluster" replication::api::admin::drain in clients, needs REPLICATION, retry recorded;
+            = "DrainCluster" replication::api::admin::drain in clients, retry recorded;
         limit_replication(copies::LimitReplicationRequest) -> wire::ReplicationStatus
-            = "LimitReplication" replication::api::admin::limit in clients, needs REPLICATION, retry recorded;
+            = "LimitReplication" replication::api::admin::limit in clients, retry recorded;
         link_clusters(copies::LinkClustersRequest) -> copies::LinkClustersReply
-            = "LinkClusters" replication::api::admin::link in clients, needs CLUSTER_LINKS, retry replayed;
+            = "LinkClusters" replication::api::admin::link in clients, retry replayed;
         get_replication(copies::GetReplicationRequest) -> wire::ReplicationStatus
-            = "GetReplication" replication::api::admin::get in clients, needs REPLICATION;
+            = "GetReplication" replication::api::admin::get in clients;
         list_backlog(copies::ListBacklogRequest) -> copies::ListBacklogReply
-            = "ListBacklog" replication::api::admin::list_backlog in clients, needs REPLICATION;
+            = "ListBacklog" replication::api::admin::list_backlog in clients;
     }
 }
 
@@ -403,26 +380,26 @@ calls! {
         list_bucket_configs(bucket::ListBucketConfigsRequest) -> bucket::ListBucketConfigsReply
             = "ListBucketConfigs" buckets::api::list::handle in clients;
         configure_bucket(bucket::ConfigureBucketRequest) -> bucket::ConfigureBucketReply
-            = "ConfigureBucket" buckets::api::configure::handle in changes, needs configure_bucket, retry replayed;
+            = "ConfigureBucket" buckets::api::configure::handle in changes, retry replayed;
         list_snapshots(bucket::ListSnapshotsRequest) -> bucket::ListSnapshotsReply
-            = "ListSnapshots" snapshots::api::list in clients, needs SNAPSHOTS;
+            = "ListSnapshots" snapshots::api::list in clients;
         change_snapshot(bucket::ChangeSnapshotRequest) -> bucket::ChangeSnapshotReply
-            = "ChangeSnapshot" snapshots::api::change in changes, needs SNAPSHOTS;
+            = "ChangeSnapshot" snapshots::api::change in changes;
         diff_snapshots(bucket::DiffSnapshotsRequest) -> bucket::DiffSnapshotsReply
-            = "DiffSnapshots" snapshots::api::diff in clients, needs SNAPSHOTS;
+            = "DiffSnapshots" snapshots::api::diff in clients;
     }
 }
 
 calls! {
     Changes for ChangesService {
-        watch(feed::WatchRequest) -> feed::WatchReply = "Watch" changes::api::watch in watches, needs CHANGE_FEEDS;
+        watch(feed::WatchRequest) -> feed::WatchReply = "Watch" changes::api::watch in watches;
     }
 }
 
 calls! {
     Tiers for TiersService {
         change_tiers(tier::ChangeTiersRequest) -> tier::ChangeTiersReply
-            = "ChangeTiers" tiers::api::change in clients, needs change_tiers, retry replayed;
+            = "ChangeTiers" tiers::api::change in clients, retry replayed;
         list_tiers(tier::ListTiersRequest) -> tier::ListTiersReply = "ListTiers" tiers::api::list in clients;
     }
 }
@@ -430,24 +407,24 @@ calls! {
 calls! {
     Backups for BackupsService {
         read_snapshot(backup::ReadSnapshotRequest) -> backup::SnapshotPiece
-            = "ReadSnapshot" backups::api::backup::read in clients, needs BACKUPS;
+            = "ReadSnapshot" backups::api::backup::read in clients;
         record_backup(backup::RecordBackupRequest) -> backup::RecordBackupReply
-            = "RecordBackup" backups::api::backup::record in clients, needs BACKUPS;
+            = "RecordBackup" backups::api::backup::record in clients;
         list_backups(backup::ListBackupsRequest) -> backup::ListBackupsReply
-            = "ListBackups" backups::api::backup::list in clients, needs BACKUPS;
+            = "ListBackups" backups::api::backup::list in clients;
         reconcile(backup::ReconcileRequest) -> backup::ReconcileReply
-            = "Reconcile" backups::api::reconcile::reconcile in clients, needs BACKUPS;
+            = "Reconcile" backups::api::reconcile::reconcile in clients;
         confirm_recovery(backup::ConfirmRecoveryRequest) -> backup::ConfirmRecoveryReply
-            = "ConfirmRecovery" backups::api::reconcile::confirm in clients, needs BACKUPS, retry identified;
+            = "ConfirmRecovery" backups::api::reconcile::confirm in clients, retry identified;
     }
 }
 
 calls! {
     Losses for LossesService {
         list_references(loss::ListReferencesRequest) -> loss::ListReferencesReply
-            = "ListReferences" crate::losses::api::list::handle in clients, needs list_references;
+            = "ListReferences" crate::losses::api::list::handle in clients;
         write_off(loss::WriteOffRequest) -> loss::WriteOffReply
-            = "WriteOff" crate::losses::api::write_off::handle in clients, needs WRITE_OFF, retry replayed;
+            = "WriteOff" crate::losses::api::write_off::handle in clients, retry replayed;
     }
 }
 
@@ -462,7 +439,7 @@ calls! {
 calls! {
     Webhooks for WebhooksService {
         change_webhook(webhook::ChangeWebhookRequest) -> webhook::ChangeWebhookReply
-            = "ChangeWebhook" webhooks::api::change in clients, needs WEBHOOKS, retry replayed;
+            = "ChangeWebhook" webhooks::api::change in clients, retry replayed;
         list_webhooks(webhook::ListWebhooksRequest) -> webhook::ListWebhooksReply
             = "ListWebhooks" webhooks::api::list in clients;
     }
@@ -471,27 +448,27 @@ calls! {
 calls! {
     Machines for MachinesService {
         set_authority(machines::SetAuthorityRequest) -> machines::SetAuthorityReply
-            = "SetAuthority" enrollment::api::authority::set in clients, needs MACHINES, retry replayed;
+            = "SetAuthority" enrollment::api::authority::set in clients, retry replayed;
         get_authority(machines::GetAuthorityRequest) -> machines::Authority
-            = "GetAuthority" enrollment::api::authority::get in clients, needs MACHINES;
+            = "GetAuthority" enrollment::api::authority::get in clients;
         invite(machines::InviteRequest) -> machines::InviteReply
-            = "Invite" enrollment::api::admin::invite in clients, needs MACHINES, retry replayed;
+            = "Invite" enrollment::api::admin::invite in clients, retry replayed;
         join_machine(machines::JoinMachineRequest) -> machines::Membership
-            = "JoinMachine" enrollment::api::join::handle in clients, needs MACHINES;
+            = "JoinMachine" enrollment::api::join::handle in clients;
         check_in(machines::CheckInRequest) -> machines::CheckInReply
-            = "CheckIn" enrollment::api::check_in::handle in clients, needs MACHINES;
+            = "CheckIn" enrollment::api::check_in::handle in clients;
         login_machine(machines::LoginMachineRequest) -> wire::LoginReply
-            = "LoginMachine" enrollment::api::login::handle in clients, needs MACHINES;
+            = "LoginMachine" enrollment::api::login::handle in clients;
         remove_machine(machines::RemoveMachineRequest) -> machines::RemoveMachineReply
-            = "RemoveMachine" enrollment::api::admin::remove in clients, needs MACHINES, retry replayed;
+            = "RemoveMachine" enrollment::api::admin::remove in clients, retry replayed;
         list_invitations(machines::ListInvitationsRequest) -> machines::ListInvitationsReply
-            = "ListInvitations" enrollment::api::admin::list_invitations in clients, needs MACHINES;
+            = "ListInvitations" enrollment::api::admin::list_invitations in clients;
         withdraw_invitation(machines::WithdrawInvitationRequest) -> machines::WithdrawInvitationReply
-            = "WithdrawInvitation" enrollment::api::admin::withdraw in clients, needs WITHDRAWALS, retry replayed;
+            = "WithdrawInvitation" enrollment::api::admin::withdraw in clients, retry replayed;
         get_settings(machines::GetSettingsRequest) -> machines::GetSettingsReply
-            = "GetSettings" enrollment::api::settings::get in clients, needs SETTINGS;
+            = "GetSettings" enrollment::api::settings::get in clients;
         change_setting(machines::ChangeSettingRequest) -> machines::ChangeSettingReply
-            = "ChangeSetting" enrollment::api::settings::change in clients, needs SETTINGS, retry replayed;
+            = "ChangeSetting" enrollment::api::settings::change in clients, retry replayed;
         get_own_settings(machines::GetOwnSettingsRequest) -> machines::GetOwnSettingsReply
             = "GetOwnSettings" enrollment::api::settings::get_own in clients;
     }

@@ -29,7 +29,7 @@ const TIER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Refreshes the backup metrics. This runs in a separate loop, so that the metrics report a hung backup as overdue.
 pub(crate) async fn refresh_metrics(context: Arc<Context>, _: Epoch) -> Result<Step, RpcError> {
     let status = context.backup_status().await?;
-    *context.backups.last_status.lock() = status;
+    *context.backups.last_status.lock() = Some(status);
     let divergences = context.divergences().await?;
     *context.backups.divergences.lock() = divergences.len();
     let mut stores = BTreeMap::from_iter(context.kv_stores().await?.into_iter().map(|store| (store.name, false)));
@@ -54,7 +54,7 @@ pub(crate) async fn write_if_due(context: Arc<Context>, _: Epoch) -> Result<Step
         is_first || tier_added > latest || age >= schedule.interval.get() || context.is_due_for_key(age).await?;
     // While a rebuild is unconfirmed, do not write or delete backups: the operator may want to restore another backup.
     if is_due
-        && context.backup_status().await?.is_some_and(|status| status.unconfirmed.is_empty())
+        && context.backup_status().await?.unconfirmed.is_empty()
         && let Err(error) = write(&context).await
     {
         context.metrics.backup_failures.inc();

@@ -7,7 +7,6 @@ use crate::context::Context;
 use crate::model::backups::backup;
 use crate::model::clusters::cluster::Cluster;
 use crate::model::counter::LOCATIONS_IN_DOUBT;
-use crate::model::levels;
 
 impl Context {
     /// The name under which a tier holds the backups of this installation.
@@ -26,11 +25,7 @@ impl Context {
         Ok(all)
     }
 
-    /// `None` below level `BACKUPS`.
-    pub(crate) async fn backup_status(&self) -> Result<Option<BackupStatus>, RpcError> {
-        if self.group.level() < levels::BACKUPS {
-            return Ok(None);
-        }
+    pub(crate) async fn backup_status(&self) -> Result<BackupStatus, RpcError> {
         let (latest, is_unconfirmed) = self
             .read_local(|tables| Ok((backup::LATEST.get(tables)?, service::recovery::is_unconfirmed(tables)?)))
             .await?;
@@ -48,6 +43,6 @@ impl Context {
         let overdue = interval_millis.is_some_and(|interval| age / 2 > interval);
         let (age_millis, key_without_backup) = ((latest > 0).then_some(age), self.key_without_backup().await?);
         let problem = self.backups.problem.lock().clone();
-        Ok(Some(BackupStatus { age_millis, interval_millis, overdue, unconfirmed, key_without_backup, problem }))
+        Ok(BackupStatus { age_millis, interval_millis, overdue, unconfirmed, key_without_backup, problem })
     }
 }

@@ -82,7 +82,7 @@ impl Call {
     /// Commits a user's command, which writes its own audit record.
     pub(crate) async fn propose(&self, command: Command, dedupe: Option<log::Dedupe>) -> Result<Reply, RpcError> {
         let dedupe = dedupe.map(|dedupe| self.replies.add_known(dedupe));
-        let reply = match self.context.propose_from(self.trail.source(), command, dedupe.clone()).await {
+        let reply = match self.context.propose_from(Some(self.trail.source()), command, dedupe.clone()).await {
             // The first attempt may have been applied before the disk became full.
             Err(error) if error.kind == Kind::Full => self.find_stored(dedupe).await?.ok_or(error)?,
             reply => reply?,

@@ -14,7 +14,7 @@ use proto::names_log::v1::command::Body as Command;
 
 use crate::context::Context;
 use crate::context::encryption_status::all_servers_encrypt;
-use crate::model::{counter, levels};
+use crate::model::counter;
 
 pub(crate) async fn is_in_force(context: &Context) -> Result<bool, RpcError> {
     context.read_local(|tables| Ok(counter::ENCRYPTION_REQUIRED.get(tables)? > 0)).await
@@ -26,9 +26,7 @@ pub(crate) async fn update(context: &Context, epoch: Epoch) -> Result<bool, RpcE
     let required = if current {
         !no_supernode_encrypts(context)
     } else {
-        context.group.level() >= levels::ENCRYPTION_RULE
-            && all_servers_encrypt(context).await.unwrap_or(false)
-            && !context.active_clusters().await?.is_empty()
+        all_servers_encrypt(context).await.unwrap_or(false) && !context.active_clusters().await?.is_empty()
     };
     if required != current {
         context.propose_in(epoch, Command::RequireEncryption(RequireEncryption { required })).await?;

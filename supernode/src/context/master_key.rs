@@ -9,7 +9,6 @@ use proto::kv::v1::{ReplicaState, ShardStatus};
 
 use crate::context::Context;
 use crate::model::backups::backup;
-use crate::model::levels;
 
 /// A cluster must have reported for this long, so that the other clusters of a new installation can register.
 const SETTLE: Duration = Duration::from_secs(2);
@@ -22,7 +21,7 @@ impl Context {
     /// The id of this supernode's master key, if no recorded backup has both that key and all stores.
     pub(crate) async fn key_without_backup(&self) -> Result<Option<String>, RpcError> {
         let key = self.master_key_id();
-        if key.is_empty() || self.group.level() < levels::BACKUP_KEYS {
+        if key.is_empty() {
             return Ok(None);
         }
         let history = self.read_local(|tables| Ok(backup::all(tables)?)).await?;
@@ -31,9 +30,6 @@ impl Context {
 
     /// Whether a scheduled backup should be written now because of the master key. `age` is that of the latest one.
     pub(crate) async fn is_due_for_key(&self, age: Duration) -> Result<bool, RpcError> {
-        if self.group.level() < levels::BACKUP_KEYS {
-            return Ok(false);
-        }
         let (key, history) = (self.master_key_id(), self.read_local(|tables| Ok(backup::all(tables)?)).await?);
         let has_changed = has_changed(&history, &key);
         if !has_changed && (key.is_empty() || has_complete(&history, &key) || age < COMPLETE_AFTER) {

@@ -71,9 +71,9 @@ use crate::model::access::expiry::DualTime;
 use crate::model::access::key;
 use crate::model::buckets::tolerance::ToleranceSearch;
 use crate::model::clusters::cluster::Cluster;
+use crate::model::counter;
 use crate::model::search::index::SearchIndex;
 use crate::model::totals::UsageStats;
-use crate::model::{counter, levels};
 
 /// The permits of [`Context::patches`].
 pub(crate) const PATCH_KIB_IN_FLIGHT_MAX: u32 = 512;
@@ -220,16 +220,13 @@ impl Context {
 
     /// The largest file that this group stores inline; 0 while inline storage is unavailable.
     pub(crate) fn inline_file_bytes_max(&self) -> ByteCount {
-        let keeps = self.group.level() >= levels::INLINE_FILES && self.group.copies() >= 2;
-        if keeps { self.config.limits.inline_file_bytes_max } else { ByteCount::new(0) }
+        if self.group.copies() >= 2 { self.config.limits.inline_file_bytes_max } else { ByteCount::new(0) }
     }
 
-    /// The limit on all patches together; 0 below their feature level, or if inline storage is turned off.
+    /// The limit on all patches together; 0 if inline storage is turned off.
     pub(crate) fn patch_bytes_max(&self) -> u64 {
         let limits = &self.config.limits;
-        let is_available = self.group.level() >= levels::SAFEGUARDS
-            && limits.inline_file_bytes_max.get() > 0
-            && limits.inline_total_bytes_max.get() > 0;
+        let is_available = limits.inline_file_bytes_max.get() > 0 && limits.inline_total_bytes_max.get() > 0;
         if is_available { limits.patch_total_bytes_max.get() } else { 0 }
     }
 
@@ -240,7 +237,7 @@ impl Context {
 
     /// Whether inline files need to move to a cluster, and the cluster `id` accepts new files.
     pub(crate) async fn has_moves_for(&self, id: ClusterId) -> Result<bool, RpcError> {
-        if self.group.level() < levels::INLINE_MOVES || !self.reports.accepts_files(id, self.policy()) {
+        if !self.reports.accepts_files(id, self.policy()) {
             return Ok(false);
         }
         Ok(self.read_local(|tables| Ok(counter::INLINE_BYTES.get(tables)?)).await? > self.inline_high_water_bytes())

@@ -14,7 +14,6 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::change_delegations::Change;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
-use proto::objects::v1::Write;
 use proto::rights::BUCKETS_PER_USER_MAX;
 use rusqlite::Connection;
 use server::admission::busy;
@@ -23,7 +22,6 @@ use crate::context::downgrade::downgrade;
 use crate::context::memory::refused_writes::RefusedWrites;
 use crate::context::proposal_clock::{ProposalClock, ProposalDate};
 use crate::context::recalls::Recalls;
-use crate::core::metadata::Limits;
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::decode_refusal;
 use crate::model::clusters::cluster::{self, Cluster};
@@ -54,11 +52,6 @@ impl NamesGroup {
         self.group.now()
     }
 
-    /// How many buckets one user may own at the group's feature level.
-    pub(crate) fn buckets_max(&self) -> u64 {
-        if self.group.level() >= levels::BUCKET_LIMIT { self.buckets_per_user_max } else { BUCKETS_PER_USER_MAX }
-    }
-
     /// The epoch in which this supernode leads.
     /// Errors: `NotLeader`, with the leader's address if it is known.
     pub(crate) fn require_leader(&self) -> Result<Epoch, RpcError> {
@@ -80,29 +73,6 @@ impl NamesGroup {
             return Ok(());
         }
         Err(self.level_error(level, features))
-    }
-
-    /// Checks the level for the options of one upload. A batch of uploads refuses each of its items separately.
-    pub(crate) fn admit_write(&self, write: &Write) -> Result<(), RpcError> {
-        self.require_leader()?;
-        let (level, features) = match write {
-            _ if write.for_append => (levels::APPENDED_BLOBS, "appends through the nodes"),
-            _ if write.origin().is_some() => (levels::SAFEGUARDS, "imports"),
-            _ if write.seen_metadata().is_some() => (levels::SAFEGUARDS, "writes that merge metadata"),
-            _ if write.from_form || write.from_copy => (levels::SAFEGUARDS, "change feeds"),
-            Write { mount: Some(mount), .. } if mount.in_place => (levels::SAFEGUARDS, "writes in place"),
-            Write { mount: Some(mount), .. } if mount.target.iter().any(|target| target.expected.is_some()) => {
-                (levels::SAFEGUARDS, "delayed writes")
-            }
-            Write { mount: Some(_), .. } => (levels::MOUNTS, "mounts"),
-            Write { by_path: Some(_), .. } => (levels::STABLE_KEYS, "S3 attributes in uploads by path"),
-            _ => (levels::OBJECTS, "the S3 API, versions and server-side copies"),
-        };
-        if self.group.level() >= level { Ok(()) } else { Err(self.level_error(level, features)) }
-    }
-
-    pub(crate) fn metadata_limits(&self) -> Limits {
-        levels::metadata_limits(self.group.level())
     }
 
     /// Whether the group has the latest level of this build.
@@ -235,7 +205,7 @@ impl NamesGroup {
     ) -> Result<log::Reply, RpcError> {
         downgrade(&mut body, self.group.level());
         let entries_per_user_max = Some(self.entries_per_user_max);
-        let buckets_per_user_max = Some(self.buckets_max()).filter(|max| *max != BUCKETS_PER_USER_MAX);
+        let buckets_per_user_max = Some(self.buckets_per_user_max).filter(|max| *max != BUCKETS_PER_USER_MAX);
         let date = self.date(&body);
         let proposed_nanos = date.as_ref().map(|date| date.nanos);
         let body = Some(body);

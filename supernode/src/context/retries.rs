@@ -8,8 +8,6 @@
 //! | [`replayed`] | has one command, and reads before or after it | by that command (`machine/rpc_reply.rs`) |
 //! | [`recorded`] | acts outside the log, or reports the leader's memory | by a second command |
 //! | [`identified`] | has several commands ([`Call::step`]), or a secret in its reply | in parts |
-//!
-//! Below level `SAFEGUARDS`, only the replies of commands are stored.
 
 use std::sync::Arc;
 
@@ -29,7 +27,7 @@ use crate::context::names_group::{reply_body, unexpected_reply};
 use crate::context::request_key::{Replies, RequestKey};
 use crate::core::fingerprint;
 use crate::core::key_id::derive_idempotency_key;
-use crate::model::{levels, requests};
+use crate::model::requests;
 
 /// Runs `handle` with a key that identifies the request, and not its command.
 pub(crate) fn identified<Q: Keyed, F>(call: Call, request: Q, handle: impl FnOnce(Call, Q) -> F) -> F {
@@ -83,7 +81,7 @@ fn decode<Q: Keyed>(reply: Bytes) -> Result<Q::Reply, RpcError> {
 impl Call {
     fn identify<Q: Keyed>(self, request: &Q) -> Self {
         match self.key {
-            Some(key) if self.context.group.level() >= levels::SAFEGUARDS && !request.is_dry_run() => {
+            Some(key) if !request.is_dry_run() => {
                 let request_digest = Some(fingerprint::of_rpc(Q::PATH, &request.identity()));
                 self.with_key(Some(RequestKey { request_digest, ..key }))
             }

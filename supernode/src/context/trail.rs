@@ -18,7 +18,6 @@ use crate::core::key_id::AccessKeyId;
 use crate::core::permission::ANONYMOUS_NAME;
 use crate::core::refusal::Refusal;
 use crate::model::audit::audit_log;
-use crate::model::levels;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Trail {
@@ -55,22 +54,21 @@ impl Trail {
         self.state.lock().identity = Some((user.to_owned(), key));
     }
 
-    /// The time, address and request id for an audit record. `None` below level `AUDIT_LOG`.
-    pub(crate) fn source(&self) -> Option<Source> {
+    /// The time, address and request id for an audit record.
+    pub(crate) fn source(&self) -> Source {
         let request_id = self.request_id.or_else(|| TraceParent::handled().map(TraceParent::id));
-        (self.context.group.level() >= levels::AUDIT_LOG).then(|| Source {
+        Source {
             wall_millis: self.context.clock.wall().as_millis(),
             address: self.peer.map(|peer| peer.ip().to_canonical().to_string()).unwrap_or_default(),
             request_id: request_id.map(|id| id.to_string()).unwrap_or_default(),
-        })
+        }
     }
 
     /// Adds the request's source, identity and action to `record`. `None` if the request is not recorded.
     fn complete(&self, record: Record) -> Option<Record> {
-        let identity = self.state.lock().identity.clone();
-        let ((user, key), source) = identity.zip(self.source())?;
+        let (user, key) = self.state.lock().identity.clone()?;
         let access_key_id = key.map(|key| key.to_string()).unwrap_or_default();
-        Some(Record { source: Some(source), user, access_key_id, action: action(self.call), ..record })
+        Some(Record { source: Some(self.source()), user, access_key_id, action: action(self.call), ..record })
     }
 
     /// Queues `record`. The reply waits for it in [`Trail::wait_for_commit`].

@@ -11,21 +11,12 @@ use super::core::rollout;
 use super::tables::{self, Machine};
 use crate::core::refusal::Refusal;
 use crate::model::error::ApplyError;
-use crate::model::schema;
 
 /// More than the configuration has keys.
 const SETTINGS_MAX: usize = 256;
 
-/// Whether the group has the feature level of settings.
-pub(super) fn exist(tables: &Connection) -> rusqlite::Result<bool> {
-    schema::has_table(tables, "settings")
-}
-
 /// Ordered by key, and with their secrets.
 pub(super) fn all(tables: &Connection) -> rusqlite::Result<Vec<Setting>> {
-    if !exist(tables)? {
-        return Ok(Vec::new());
-    }
     let rows: Vec<(String, String)> = row::all(tables, "SELECT key, value FROM settings ORDER BY key", [])?;
     Ok(rows.into_iter().map(|(key, value)| Setting { key, value }).collect())
 }

@@ -23,7 +23,6 @@ use crate::model::audit::audit_log;
 use crate::model::buckets::tolerance::ToleranceSearch;
 use crate::model::buckets::{bucket, settings};
 use crate::model::clusters::cluster;
-use crate::model::levels;
 use crate::objects::tests::objects::change;
 use crate::tiers::api::rule;
 
@@ -56,10 +55,8 @@ fn report(states: &[NodeState], erasure: Option<ClusterReport>) -> ReportView {
 }
 
 #[test]
-fn code_and_delay_change_separately_once_the_level_allows_them() {
-    let mut group = TestGroup::at_level(levels::SNAPSHOTS);
-    assert_eq!(set(&mut group, "ada", WIDE, None), "E_FEATURE_LEVEL");
-    group.migrate(levels::ERASURE);
+fn code_and_delay_change_separately() {
+    let mut group = TestGroup::new();
     assert_eq!(set(&mut group, "ada", None, Some(5)), "E_INVALID");
     let id = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id;
     for (code, after, expected) in [

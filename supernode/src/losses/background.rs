@@ -75,7 +75,7 @@ pub(crate) async fn watch(context: Arc<Context>, epoch: Epoch) -> Result<Step, R
     let has_cleared = verify(&context, page, None).await?.causes.len() < count;
     *context.losses.verified_up_to.lock() = last.unwrap_or_default();
     let status = status::read(&context).await?;
-    *context.losses.status.lock() = status;
+    *context.losses.status.lock() = Some(status);
     Ok(if has_cleared { Step::More } else { Step::Idle })
 }
 

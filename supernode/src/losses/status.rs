@@ -9,17 +9,13 @@ use crate::context::Context;
 use crate::model::clusters::cluster;
 use crate::model::versions::{loss, loss_check};
 
-/// Returns `None` below level `LOST_CONTENT`.
-pub(crate) async fn read(context: &Context) -> Result<Option<LossStatus>, RpcError> {
+pub(crate) async fn read(context: &Context) -> Result<LossStatus, RpcError> {
     let query = |tables: &Connection| {
-        if !loss::is_recorded(tables)? {
-            return Ok(None);
-        }
         let ((versions, bytes), mut checking) = (loss::open_totals(tables)?, Vec::new());
         for running in loss_check::running(tables)?.iter().filter(|running| running.follows_event()) {
             checking.extend(cluster::by_number(tables, running.cluster)?.map(|cluster| cluster.name));
         }
-        Ok(Some(LossStatus { versions, bytes, checking }))
+        Ok(LossStatus { versions, bytes, checking })
     };
     context.read_local(query).await
 }

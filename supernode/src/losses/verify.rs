@@ -97,7 +97,7 @@ pub(super) async fn verify(
         let cause = Cause::next(recorded, found);
         verdicts.unknown += u64::from(best == Answer::Unknown);
         verdicts.causes.extend(cause.map(|cause| (id, cause)));
-        if cause != recorded && context.accepts(Command::RecordLosses(log::RecordLosses::default())) {
+        if cause != recorded {
             let stored_as = locations.iter().map(|location| location.stored_as.get()).collect();
             findings.push(log::LossFinding { version: id.get(), stored_as, cause: Cause::to_wire(cause).into() });
         }

@@ -40,6 +40,7 @@ impl Machine for NamesMachine {
     type Command = log::Command;
     type Reply = log::Reply;
 
+    const FLOOR: FeatureLevel = levels::PREVIOUS_LEVEL;
     const HISTORY_LEVEL: Option<FeatureLevel> = Some(levels::SAFEGUARDS);
 
     fn level(&self) -> FeatureLevel {
@@ -47,15 +48,10 @@ impl Machine for NamesMachine {
     }
 
     fn level_of(command: &log::Command) -> FeatureLevel {
-        let of_body = command.body.as_ref().map_or(FeatureLevel::FIRST, command_level::level_of);
-        let of_fields = match command {
-            log::Command { proposed_nanos: Some(_), .. } => levels::CHANGE_TIMES,
-            log::Command { dedupe: Some(dedupe), .. } if !dedupe.request_digest.is_empty() => levels::SAFEGUARDS,
-            log::Command { buckets_per_user_max: Some(_), .. } => levels::BUCKET_LIMIT,
-            log::Command { source: Some(_), .. } => levels::AUDIT_LOG,
-            _ => FeatureLevel::FIRST,
-        };
-        of_body.max(of_fields)
+        if command.proposed_nanos.is_some() {
+            return levels::CHANGE_TIMES;
+        }
+        command.body.as_ref().map_or(FeatureLevel::FIRST, command_level::level_of)
     }
 
     fn space_use(command: &log::Command) -> SpaceUse {

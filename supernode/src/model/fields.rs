@@ -85,5 +85,5 @@ pub(crate) fn path_in(bucket: &Bucket, below: &str) -> Result<RemotePath, Refusa
 }
 
 pub(crate) fn metadata_limits(at: ApplyContext<'_>) -> rusqlite::Result<Limits> {
-    level_of_tables(at.tables).map(levels::metadata_limits)
+    Ok(if level_of_tables(at.tables)? >= levels::SAFEGUARDS { Limits::Size } else { Limits::CountAndSize })
 }

@@ -12,8 +12,6 @@
 
 use consensus::FeatureLevel;
 
-use crate::core::metadata::Limits;
-
 /// Small files are stored inline.
 pub(crate) const INLINE_FILES: FeatureLevel = FeatureLevel::new(2);
 /// Recent changes to file names are logged for the search index.
@@ -127,6 +125,9 @@ pub(crate) const POSIX_ACCESS: FeatureLevel = SETTINGS;
 /// The version at a removed hard link stays in the trash while a mount may need it.
 pub(crate) const REMOVED_LINKS: FeatureLevel = SETTINGS;
 
+/// The level of the previous release, and the floor: no request, proposal or loop runs while the tables are below it.
+pub(crate) const PREVIOUS_LEVEL: FeatureLevel = FeatureLevel::new(21);
+
 /// The trash is purged only for a measured need, by a writer who may delete, and never while a file is open (P6).
 pub(crate) const PURGE_RULES: FeatureLevel = FeatureLevel::new(22);
 /// Access keys and share links also expire by the wall clock (P9).
@@ -164,7 +165,3 @@ pub(crate) const BUCKET_KEYS: FeatureLevel = PURGE_RULES;
 
 /// The highest feature level that this build knows.
 pub(crate) const LATEST: FeatureLevel = PURGE_RULES;
-
-pub(crate) fn metadata_limits(level: FeatureLevel) -> Limits {
-    if level >= SAFEGUARDS { Limits::Size } else { Limits::CountAndSize }
-}

@@ -1,7 +1,6 @@
 //! Totals of files and bytes: over all users, and below a path.
 
 use common::path::RemotePath;
-use consensus::level_of_tables;
 use proto::names::v1::{PatchStatus, SnapshotStatus};
 use proto::rights::Rights;
 use rusqlite::Connection;
@@ -13,13 +12,13 @@ use crate::model::access::user::{self, User};
 use crate::model::access::{group, public, rules, share};
 use crate::model::audit::audit_log;
 use crate::model::changes::feed;
+use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::names::{below, subtree_totals};
 use crate::model::patches::chain;
 use crate::model::uploads::session::open_count;
 use crate::model::versions::version;
-use crate::model::{counter, levels};
 
 /// Open uploads are counted up to this number.
 pub(crate) const UPLOADS_COUNTED_MAX: u64 = 100_000;
@@ -61,15 +60,15 @@ pub(crate) struct UsageStats {
     pub(crate) users_near_quota: u64,
     /// The users who store most.
     pub(crate) largest: Vec<User>,
-    pub(crate) access: Option<AccessTotals>,
-    pub(crate) snapshots: Option<SnapshotStatus>,
+    pub(crate) access: AccessTotals,
+    pub(crate) snapshots: SnapshotStatus,
     pub(crate) patches: PatchStatus,
     pub(crate) space: Option<proto::names::v1::SpaceStatus>,
     /// The names of the clusters that are not retired.
     pub(crate) clusters: Vec<String>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct AccessTotals {
     pub(crate) buckets: u64,
     pub(crate) groups: u64,
@@ -79,22 +78,18 @@ pub(crate) struct AccessTotals {
     pub(crate) audit_bytes: u64,
 }
 
-/// Returns `None` below level `SHARING`.
-pub(crate) fn access_totals(connection: &Connection) -> rusqlite::Result<Option<AccessTotals>> {
-    if level_of_tables(connection)? < levels::SHARING {
-        return Ok(None);
-    }
+pub(crate) fn access_totals(connection: &Connection) -> rusqlite::Result<AccessTotals> {
     let (buckets, grants) = row::one(connection, "SELECT count(*), coalesce(sum(grants), 0) FROM bucket_details", [])?;
     let keys: u64 = row::one(connection, "SELECT count(*) FROM access_keys", [])?;
     let access_keys = keys.saturating_sub(share::count(connection)?);
-    Ok(Some(AccessTotals {
+    Ok(AccessTotals {
         buckets,
         groups: group::count(connection)?,
         grants,
         public_grants: public::count(connection)?,
         access_keys,
         audit_bytes: audit_log::size_bytes(connection)?,
-    }))
+    })
 }
 
 /// Counts all users and files, and open uploads up to [`UPLOADS_COUNTED_MAX`].
@@ -109,7 +104,7 @@ pub(crate) fn usage_stats(connection: &Connection) -> rusqlite::Result<UsageStat
         users_near_quota: row::one(connection, near_quota, [])?,
         largest: user::largest(connection, LARGEST_USERS)?,
         access: access_totals(connection)?,
-        patches: chain::status(connection)?.unwrap_or_default(),
+        patches: chain::status(connection)?,
         ..UsageStats::default()
     })
 }
@@ -129,8 +124,7 @@ pub(crate) fn below(connection: &Connection, caller: Caller, path: &RemotePath) 
         PathLookup::Directory(id) => {
             let found = subtree_totals::of(connection, id)?;
             // The markers of a tree that is too large to read count as files.
-            let hides_markers =
-                level_of_tables(connection)? >= levels::STABLE_KEYS && found.files <= below::KEYS_MAX as u64;
+            let hides_markers = found.files <= below::KEYS_MAX as u64;
             let markers = if hides_markers { below::markers(connection, &permit.bucket, path)? } else { None };
             let files = found.files.saturating_sub(markers.map_or(0, |keys| keys.len() as u64));
             Ok(Total { files, bytes: found.bytes })

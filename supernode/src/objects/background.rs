@@ -21,9 +21,6 @@ use crate::model::safeguard::{self, Target};
 use crate::model::versions::multipart;
 
 pub(crate) async fn expire(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
-    if !context.read_local(|tables| Ok(safeguard::allows_timers(tables)?)).await? {
-        return Ok(Step::Idle);
-    }
     abort_idle_uploads(&context, epoch).await?;
     let mut last = BucketId::new(0);
     while let Some(found) = context.read_local(move |tables| Ok(settings::next_after(tables, last)?)).await? {

@@ -25,15 +25,14 @@ const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 pub(crate) async fn plan(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     let overview = context.read_local(|tables| Ok(Overview::read(tables)?)).await?;
-    context.copies.overview.lock().clone_from(&overview);
+    *context.copies.overview.lock() = Some(overview.clone());
     // Record when a cluster falls silent and returns, even if replication is idle, because the safeguard reads that.
     let is_unavailable = |cluster: &ClusterCondition| {
         cluster.weight == 0 || context.reports.silence(epoch, cluster.id) > context.policy().silence_max
     };
-    let has_work = |it: &Overview| it.is_active() || it.clusters.iter().any(is_unavailable);
-    let Some(overview) = overview.filter(has_work) else {
+    if !overview.is_active() && !overview.clusters.iter().any(is_unavailable) {
         return Ok(Step::Idle);
-    };
+    }
     context.reports.enter_epoch(epoch);
     let age_max = context.clock.now().since(*context.copies.changed_at.lock()).min(SILENCE_MAX);
     let reports = context.reports.all(context.policy());

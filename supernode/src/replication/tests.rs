@@ -284,7 +284,6 @@ fn files_of_an_earlier_level_are_drained_before_the_cluster_can_retire() {
         let upload = world.upload(0, &format!("/ada/{name}")).unwrap();
         world.publish(&upload);
     }
-    assert_eq!(world.set_policy(2, false), "E_FEATURE_LEVEL");
     world.group.migrate(levels::REPLICATION);
     assert_eq!([0, 3, 2].map(|clusters| world.set_policy(clusters, false)), ["E_CLUSTERS", "E_CLUSTERS", "ok"]);
     assert_eq!(world.change(Change::Drain("alpha".into())), "E_NOT_ENOUGH_CLUSTERS");

@@ -11,15 +11,11 @@ use server::background::Step;
 
 use super::read::buckets_with_work;
 use crate::context::Context;
-use crate::model::safeguard;
 
 /// After this many steps, the loop looks for other buckets with work.
 const STEPS_PER_TURN: u32 = 20;
 
 pub(crate) async fn maintain(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
-    if !context.read_local(|tables| Ok(safeguard::allows_timers(tables)?)).await? {
-        return Ok(Step::Idle);
-    }
     let (now, wall_millis) = (context.now(), context.clock.wall().as_millis());
     for bucket in context.scan_local(move |tables| Ok(buckets_with_work(tables, now, wall_millis)?)).await? {
         let mut more = false;

@@ -145,9 +145,9 @@ pub(super) fn expired<'a>(
     Ok(expired)
 }
 
-/// The totals of all buckets. Returns `None` below level `SNAPSHOTS`.
-pub(crate) fn status(tables: &Connection, wall_millis: u64) -> rusqlite::Result<Option<SnapshotStatus>> {
-    let Some(mut status) = held::totals(tables)? else { return Ok(None) };
+/// The totals of all buckets.
+pub(crate) fn status(tables: &Connection, wall_millis: u64) -> rusqlite::Result<SnapshotStatus> {
+    let mut status = held::totals(tables)?;
     let name_of = |id| bucket::by_id(tables, id).map(|bucket| bucket.map(|bucket| bucket.name));
     for (bucket, schedule) in schedules(tables)? {
         if schedule::is_overdue(schedule, &snapshot::of_bucket(tables, bucket)?, wall_millis) {
@@ -157,5 +157,5 @@ pub(crate) fn status(tables: &Connection, wall_millis: u64) -> rusqlite::Result<
     for bucket in restore::buckets_with_unfinished(tables)? {
         status.restoring_buckets.extend(name_of(bucket)?);
     }
-    Ok(Some(status))
+    Ok(status)
 }

@@ -53,7 +53,7 @@ async fn purge_for(context: &Context, epoch: Epoch, writers: Writers, debt: u64)
     let Writers { bucket: id, scope: Some(scope) } = writers else { return Ok(0) };
     let has_trash = move |tables: &Connection| {
         let Some(bucket) = bucket::by_id(tables, id)? else { return Ok(false) };
-        Ok(usage::on_disks(tables, &bucket)?.is_some_and(|usage| usage.purgeable > 0))
+        Ok(usage::of_bucket(tables, &bucket)?.purgeable > 0)
     };
     if !context.read_local(has_trash).await? {
         return Ok(0);

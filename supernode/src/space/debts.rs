@@ -69,7 +69,7 @@ impl<'a> Debts<'a> {
     }
 
     /// Orders a purge if that makes a refused write of `size_bytes` fit. Also returns the bucket's usage for this
-    /// writer. Returns `None` if no cluster has reported its disks, or below level `SPACE_RULES`.
+    /// writer. Returns `None` if no cluster has reported its disks.
     pub(crate) fn record_refusal(
         &self,
         bucket: &Bucket,
@@ -84,13 +84,9 @@ impl<'a> Debts<'a> {
         };
         let clusters = self.clusters()?;
         let known = measure(&clusters);
-        let (Some((room, shortfall_bytes)), Some(usage)) =
-            (known.or_else(|| measure(&[])), usage::on_disks(tables, bucket)?)
-        else {
-            return Ok(None);
-        };
+        let Some((room, shortfall_bytes)) = known.or_else(|| measure(&[])) else { return Ok(None) };
         let purger = Purger { tables, now: self.cluster_time, bucket: bucket.id, scope };
-        let usage = purger.narrow(usage, shortfall_bytes.unwrap_or(0))?;
+        let usage = purger.narrow(usage::of_bucket(tables, bucket)?, shortfall_bytes.unwrap_or(0))?;
         let write = Refused { size_bytes, shortfall_bytes, purgeable_bytes: known.map_or(0, |_| usage.purgeable) };
         let verdict = self.pressure.lock().record_refusal(claims::writers(bucket, scope), write, room, self.now);
         if verdict == Verdict::Full && *scope != Scope::Bucket {

@@ -31,13 +31,13 @@ impl Rows {
             return Self::of_installation(tables).map(Some);
         }
         // A caller with an access key sees no usage.
-        let own = if caller.controls(caller.id) { usage::total(tables, Some(caller.id))? } else { None };
+        let own = if caller.controls(caller.id) { usage::total(tables, Some(caller.id))? } else { Usage::default() };
         let may_write = rules::key_scope(tables, caller)?.1.contains(Rights::WRITE);
-        Ok(may_write.then_some(Self { usage: own.unwrap_or_default(), database_bytes: None }))
+        Ok(may_write.then_some(Self { usage: own, database_bytes: None }))
     }
 
     pub(crate) fn of_installation(tables: &Connection) -> rusqlite::Result<Self> {
-        let usage = usage::total(tables, None)?.unwrap_or_default();
+        let usage = usage::total(tables, None)?;
         Ok(Self { usage, database_bytes: Some(row::database_bytes(tables)?) })
     }
 

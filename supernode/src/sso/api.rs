@@ -37,8 +37,7 @@ const ATTEMPT_BYTES_MAX: usize = 3 << 10;
 
 pub(crate) async fn describe(call: Call, _: wire::DescribeSsoRequest) -> Result<wire::DescribeSsoReply, RpcError> {
     let config = &call.context.config.sso;
-    let is_available = !config.issuer.is_empty() && call.context.accepts(Command::SsoLogin(log::SsoLogin::default()));
-    Ok(wire::DescribeSsoReply { provider: is_available.then(|| config.name.clone()) })
+    Ok(wire::DescribeSsoReply { provider: (!config.issuer.is_empty()).then(|| config.name.clone()) })
 }
 
 pub(crate) async fn begin(call: Call, request: wire::BeginSsoRequest) -> Result<wire::BeginSsoReply, RpcError> {
@@ -249,14 +248,12 @@ async fn log_in(call: &Call, id: &Verified, profile: &Value) -> Result<LoginRepl
     if let Some(known) = context.read_local(move |tables| Ok(user::of_sso_login(tables, &identity)?)).await? {
         call.trail.identify(&known.name, None);
     }
-    let (wall_millis, source) = (context.clock.wall().as_millis(), call.trail.source());
+    let wall_millis = context.clock.wall().as_millis();
+    let source = Some(call.trail.source());
     let command = log::SsoLogin { wall_millis, source, ..claims::plan_login(config, id, profile)? };
     let settings = config.clone();
     let mut command = context.read_local(move |tables| claims::admit(tables, &settings, command)).await?;
     command.group_names = command.groups.iter().map(|group| spelling::name_group(group)).collect();
-    if !context.accepts(Command::SsoLogin(command.clone())) {
-        command.group_names.clear();
-    }
     let Reply::UserMade(log::UserMade { user_id: Some(id) }) = call.propose(Command::SsoLogin(command), None).await?
     else {
         return Err(unexpected_reply());

@@ -47,10 +47,7 @@ fn replicate(group: &mut TestGroup, change: ReplicationChange) -> String {
 
 #[test]
 fn invalid_stores_change_nothing() {
-    let mut group = TestGroup::at_level(levels::SHARE_LINKS);
-    assert_eq!(create(&mut group, store("db", 7)), "E_FEATURE_LEVEL");
-    assert!(kv_store::all(&group.tables).unwrap().is_empty());
-    group.migrate(levels::KV_STORES);
+    let mut group = TestGroup::new();
     assert_eq!(group.change("ada", Change::CreateStore(store("db", 7))), "E_DENIED");
     assert_eq!(create(&mut group, store("db", 7)), "ok");
     for (command, code) in [

@@ -22,9 +22,7 @@ pub(crate) async fn expire(context: Arc<Context>, epoch: Epoch) -> Result<Step, 
     let now = context.now();
     let due = context
         .read_local(move |tables| {
-            Ok(expire_trash::has_work(tables, now)?
-                && safeguard::allows(tables, Target::Deleted)?
-                && safeguard::allows_timers(tables)?)
+            Ok(expire_trash::has_work(tables, now)? && safeguard::allows(tables, Target::Deleted)?)
         })
         .await?;
     let mut more = due;

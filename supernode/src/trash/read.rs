@@ -36,8 +36,7 @@ pub(crate) struct Listing<'a> {
     pub(crate) limit: usize,
     /// Rows that may be read for a page.
     pub(crate) rows_max: u32,
-    /// If set, also lists an entry that was at `path` and was deleted together with one of its ancestors. Needs feature
-    /// level `TRASH_PARTS`.
+    /// If set, also lists an entry that was at `path` and was deleted together with one of its ancestors.
     pub(crate) parts: bool,
 }
 
@@ -137,7 +136,7 @@ fn newest(
 }
 
 /// Lists the deleted directory that was at `path` and is now in the trash item `trash_id`. Returns the first `limit`
-/// entries whose names sort after `after`. Needs level `TRASH_PARTS`.
+/// entries whose names sort after `after`.
 /// Errors: `NotFound`: the item has no such directory, or the caller may not see it.
 pub(crate) fn children(
     connection: &Connection,

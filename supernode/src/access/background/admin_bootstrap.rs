@@ -41,7 +41,7 @@ pub(crate) async fn create(context: Arc<Context>, epoch: Epoch) -> Result<Step, 
         wall_millis: context.clock.wall().as_millis(),
         bootstrap: true,
     };
-    // A new group begins at the first feature level, where the administrator's bucket would get outdated settings.
+    // A new group may still be at the previous level, whose rules the first requests should not get.
     let begun = context.clock.now();
     while !context.is_upgraded() && context.clock.now().since(begun) < LEVEL_WAIT_MAX {
         context.clock.sleep(LEVEL_POLL_PERIOD).await;

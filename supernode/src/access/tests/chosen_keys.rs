@@ -46,7 +46,6 @@ fn only_the_identical_key_can_be_created_again() {
         assert_eq!(group.change("root", Change::CreateKey(key.clone())), code, "{key:?}");
     }
     assert_eq!(group.count("access_keys"), 1);
-    assert_eq!(TestGroup::at_level(levels::MOUNTS).change("root", Change::CreateKey(chosen(1))), "E_FEATURE_LEVEL");
 }
 
 #[test]

@@ -14,7 +14,6 @@ use crate::core::permission::Caller;
 use crate::machine::fixture::TestGroup;
 use crate::model::access::{by_key, grant, public, rules};
 use crate::model::buckets::{bucket, settings};
-use crate::model::levels;
 use crate::model::names::slot::Slot;
 use crate::model::versions::resolve::{resolve, resolve_moved};
 use crate::objects::read::list;
@@ -139,7 +138,6 @@ fn bad_grants_to_everyone_change_nothing() {
     let many: Vec<_> = many.iter().map(|path| (path.as_str(), Rights::READ)).collect();
     assert_eq!(code(&mut group, "ada", policy(&many)), "E_ACCESS_LIMIT");
     assert_eq!(group.count("grants"), 0);
-    assert_eq!(TestGroup::at_level(levels::MOUNTS).grant("ada", "/ada", "*", Rights::READ), "E_FEATURE_LEVEL");
 }
 
 #[test]

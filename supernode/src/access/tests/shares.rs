@@ -9,7 +9,6 @@ use proto::rights::{Rights, SHARES_PER_USER_MAX};
 use crate::core::key_id::AccessKeyId;
 use crate::machine::fixture::{TestGroup, WINDOW_MILLIS};
 use crate::model::access::{access_key, revocation, rules, share};
-use crate::model::levels;
 use crate::model::totals::access_totals;
 
 pub(super) fn id(number: u64) -> u64 {
@@ -135,7 +134,6 @@ fn invalid_link_stores_nothing() {
     assert_eq!(group.count("access_keys"), 0);
     assert_eq!(group.change("ada", Change::RevokeShare(u64::MAX)), "E_SHARE_NOT_FOUND");
     assert_eq!(create(&mut group, "ada", log::CreateShare { lifetime_millis: u64::MAX, ..valid() }), "ok");
-    assert_eq!(create(&mut TestGroup::at_level(levels::REPLICATION), "ada", link(1, "/ada")), "E_FEATURE_LEVEL");
 }
 
 #[test]
@@ -156,18 +154,16 @@ fn links_have_their_own_limit_and_revoking_all_ends_no_login() {
     assert_eq!(create(&mut group, &key, link(5000, "/ada")), "ok");
     assert_eq!(group.count("shares") as u64, SHARES_PER_USER_MAX);
     assert_eq!(access_key::of_user(&group.tables, group.user("ada").id).unwrap().len(), 1);
-    assert_eq!(access_totals(&group.tables).unwrap().unwrap().access_keys, 1);
+    assert_eq!(access_totals(&group.tables).unwrap().access_keys, 1);
     let login = group.caller("ada");
     group.change("ada", Change::RevokeKey(group.caller(&key).login_id));
     assert_eq!((group.count("shares"), group.caller("ada")), (0, login));
 }
 
 #[test]
-fn password_needs_its_level_and_is_deleted_with_the_link() {
+fn password_is_deleted_with_the_link() {
     let protected = |hash: &str| log::CreateShare { password_hash: hash.into(), ..link(1, "/ada") };
-    let mut group = TestGroup::at_level(levels::PUBLIC_READ);
-    assert_eq!(create(&mut group, "ada", protected("$a")), "E_FEATURE_LEVEL");
-    group.migrate(levels::LINK_PASSWORDS);
+    let mut group = TestGroup::new();
     assert_eq!(create(&mut group, "ada", protected("$a")), "ok");
     assert_eq!(share::by_login(&group.tables, id(1)).unwrap().unwrap().password_hash.unwrap(), "$a");
     group.change("ada", Change::RevokeShare(id(1)));

@@ -53,8 +53,8 @@ pub(crate) async fn reconcile(call: Call, request: wire::ReconcileRequest) -> Re
     if request.version_after == 0 && call.read(|tables| Ok(service::recovery::DIVERGENCE.get(tables)?)).await? > 0 {
         context.commit_recovery(None, Step::Reopen(Done {})).await?;
     }
-    let (mut next, mut reply) = (request.clone(), wire::ReconcileReply::default());
-    reply.examined = accepts(&call, Step::AdoptFiles(log::AdoptFiles::default()));
+    let mut next = request.clone();
+    let mut reply = wire::ReconcileReply { examined: true, ..wire::ReconcileReply::default() };
     if request.strays {
         reconcile_strays(&call, &cluster, &mut next, &mut reply).await?;
     } else {
@@ -70,7 +70,8 @@ async fn reconcile_versions(
     request: &mut wire::ReconcileRequest,
     reply: &mut wire::ReconcileReply,
 ) -> Result<(), RpcError> {
-    let (context, number, adopts) = (&call.context, cluster.number, reply.examined && !request.discard);
+    let context = &call.context;
+    let number = cluster.number;
     let stored = context.ask_cluster(cluster, Question::VersionsAfter(request.version_after)).await?.versions;
     request.version_after = stored.last().map_or(request.version_after, |last| last.id);
     reopen_if_late(call, number, stored.iter().filter(|it| it.published).map(|it| it.id).collect()).await?;
@@ -91,7 +92,7 @@ async fn reconcile_versions(
     if !request.apply {
         return Ok(());
     }
-    if !adopts {
+    if request.discard {
         surplus.append(&mut recoverable);
     }
     for page in recoverable.chunks(STAGED_MAX) {
@@ -131,7 +132,7 @@ async fn reopen_if_late(call: &Call, cluster: ClusterNumber, ids: Vec<u64>) -> R
         }
         Ok(false)
     };
-    if accepts(call, Step::Reopen(Done {})) && call.scan(has_late).await? {
+    if call.scan(has_late).await? {
         call.context.commit_recovery(None, Step::Reopen(Done {})).await?;
     }
     Ok(())
@@ -288,11 +289,7 @@ pub(crate) async fn confirm(
         context.propose(command, call.step(number).key.map(|key| key.dedupe_request(session.principal)))
     };
     let mut pages = 0;
-    let mut reply = wire::ConfirmRecoveryReply {
-        more: accepts(&call, Step::AdoptFiles(log::AdoptFiles::default())),
-        adopted: Vec::new(),
-    };
-    while reply.more {
+    loop {
         let step = Step::AdoptFiles(log::AdoptFiles {
             user_id: session.user_id().get(),
             wall_millis: context.clock.wall().as_millis(),
@@ -309,7 +306,9 @@ pub(crate) async fn confirm(
             return Ok(wire::ConfirmRecoveryReply { more: true, ..page });
         }
         // More versions may have been staged since an earlier attempt found none (P6).
-        reply.more = page.more || is_stored;
+        if !page.more && !is_stored {
+            break;
+        }
     }
     for cluster in context.active_clusters().await? {
         context.ask_cluster(&cluster, Question::Confirm(request)).await?;
@@ -317,9 +316,5 @@ pub(crate) async fn confirm(
     commit(0, Step::Confirm(Done {})).await?;
     context.group.confirm_divergences(|_| true).await.map_err(group_error)?;
     call.trail.record(Record::default());
-    Ok(reply)
-}
-
-fn accepts(call: &Call, step: Step) -> bool {
-    call.context.accepts(Command::Recovery(log::Recovery { step: Some(step), ..log::Recovery::default() }))
+    Ok(wire::ConfirmRecoveryReply::default())
 }

@@ -37,7 +37,9 @@ pub(crate) async fn handle(
         }
     }
     if dry_run {
-        let (now, entries_max, buckets_max) = (context.now(), context.entries_per_user_max, context.buckets_max());
+        let now = context.now();
+        let entries_max = context.entries_per_user_max;
+        let buckets_max = context.buckets_per_user_max;
         let check = move |tables: &Connection| {
             let at = ApplyContext { buckets_max, ..ApplyContext::new(tables, now, entries_max) };
             validate(at, session.caller(tables)?, &name, &mut config, create).map(drop)
@@ -56,7 +58,7 @@ pub(crate) async fn handle(
         name: name.clone(),
         config: Some(config),
         create,
-        source: call.trail.source(),
+        source: Some(call.trail.source()),
     };
     session.propose(&call, Command::ConfigureBucket(command)).await?;
     if sets_history_limits {

@@ -77,7 +77,6 @@ fn a_transfer_moves_the_usage_of_a_migrated_bucket() {
     group.delete("ada", "/ada/e", true);
     let open = [group.open("ada", "/ada/x"), group.open("root", "/ada/y")];
     assert_eq!(group.try_put("bob", "/ada/z", 1), "E_NOT_FOUND");
-    assert_eq!(group.change("root", transfer("ada", "bob")), "E_FEATURE_LEVEL");
     group.migrate(levels::SHARING);
     assert_eq!(group.try_put("bob", "/ada/z", 1), "E_NOT_FOUND");
     assert_eq!(group.change("ada", transfer("ada", "bob")), "E_DENIED");

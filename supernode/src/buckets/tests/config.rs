@@ -18,7 +18,6 @@ use crate::core::fingerprint;
 use crate::machine::fixture::TestGroup;
 use crate::model::audit::audit_log;
 use crate::model::buckets::{bucket, config, settings};
-use crate::model::levels;
 
 /// A configuration that omits all other settings.
 macro_rules! only {
@@ -288,16 +287,13 @@ fn versioning_is_only_suspended_and_object_lock_is_permanent() {
 }
 
 #[test]
-fn queries_work_at_every_level_and_show_only_what_the_caller_may_see() {
+fn queries_show_only_what_the_caller_may_see() {
     let names = |group: &TestGroup, user: &str, after: &str, limit| {
         let page = config::list(&group.tables, group.as_caller(user), after, limit).unwrap();
         page.into_iter().map(|bucket| bucket.name).collect::<Vec<_>>().join(" ")
     };
-    let mut group = TestGroup::at_level(consensus::FeatureLevel::FIRST);
+    let mut group = TestGroup::new();
     assert_eq!([names(&group, "root", "", 2), names(&group, "root", "bob", 2)], ["ada bob", "root"]);
-    group.migrate(levels::OBJECTS);
-    assert_eq!(set(&mut group, "root", "ada", only!(quota_bytes: Some(9))), "E_FEATURE_LEVEL");
-    group.migrate(levels::BUCKET_CONFIG);
     assert_eq!(set(&mut group, "root", "ada", only!(quota_bytes: Some(9))), "ok");
     assert_eq!((names(&group, "bob", "", 9), read(&group, "bob", "ada")), ("bob".to_owned(), None));
     group.grant("ada", "/ada/shared", "bob", Rights::READ);

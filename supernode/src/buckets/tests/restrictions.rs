@@ -5,7 +5,6 @@ use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
 
 use crate::machine::fixture::TestGroup;
-use crate::model::levels;
 
 pub(crate) fn restrict(group: &mut TestGroup, bytes: Option<u64>, extensions: &[&str]) -> String {
     let change = log::UpdateBucket {
@@ -56,9 +55,7 @@ fn extensions_apply_to_uploads_moves_and_restores_of_files() {
 
 #[test]
 fn invalid_restrictions_change_nothing() {
-    let mut group = TestGroup::at_level(levels::REPLICATION);
-    assert_eq!(restrict(&mut group, Some(1), &[]), "E_FEATURE_LEVEL");
-    group.migrate(levels::BUCKET_RESTRICTIONS);
+    let mut group = TestGroup::new();
     for extension in ["", ".", "a,b", "*.pdf", "a..b", "a/b", &"x".repeat(33)] {
         assert_eq!(restrict(&mut group, Some(1), &[extension]), "E_INVALID", "{extension}");
     }

@@ -74,7 +74,7 @@ pub(crate) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
     if requires_keys && encryption_rule::excludes(&status) {
         (status.accepts_files, status.refuses_because) = (false, proto::no_key::CLUSTER.to_owned());
     }
-    if replication.iter().flat_map(|it| &it.clusters).any(|cluster| cluster.id == id && cluster.draining) {
+    if replication.clusters.iter().any(|cluster| cluster.id == id && cluster.draining) {
         (status.accepts_files, status.refuses_because) = (false, "it is draining".to_owned());
     }
     context.encryption.record_cluster(id, &status.nodes);
@@ -82,7 +82,7 @@ pub(crate) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
     if context.upload_reports.record(request.stored_bytes.into_iter(), &request.refused_uploads) {
         context.purge_due.notify_one();
     }
-    let replicates = replication.is_some_and(|it| it.is_active());
+    let replicates = replication.is_active();
     if replicates {
         context.copies.plan_due.notify_one();
     }
@@ -145,10 +145,11 @@ async fn check_histories(
     let Some(latest) = status.divergences.iter().rfind(|record| record.group == status.name) else { return Ok(()) };
     context.reports.forget_marks(ours, id);
     let previous = context.reports.all(context.policy()).remove(&id);
-    let step = Some(Step::ClusterDiverged(log::Done {}));
-    let command = Command::Recovery(log::Recovery { cluster_id: id.bytes().to_vec().into(), step });
-    if previous.is_none_or(|report| !report.status.divergences.contains(latest)) && context.accepts(command.clone()) {
-        context.propose(command, None).await?;
+    if previous.is_none_or(|report| !report.status.divergences.contains(latest)) {
+        let step = Some(Step::ClusterDiverged(log::Done {}));
+        context
+            .propose(Command::Recovery(log::Recovery { cluster_id: id.bytes().to_vec().into(), step }), None)
+            .await?;
     }
     Ok(())
 }
@@ -240,7 +241,7 @@ struct PendingNotices {
     reclaim_paused: bool,
     divergence: u64,
     timeline_proof: u64,
-    tiers: Option<proto::tier::v1::Definitions>,
+    tiers: proto::tier::v1::Definitions,
 }
 
 fn read_pending_notices(tables: &Connection, id: ClusterId, now: ClusterTime) -> Result<PendingNotices, ApplyError> {
@@ -284,7 +285,7 @@ async fn reply(call: &Call, id: ClusterId, abandoned: Vec<u64>) -> Result<wire::
         stores: Vec::new(),
         earlier_stores: Vec::new(),
         dropped_stores: Vec::new(),
-        tiers: unrecorded.tiers,
+        tiers: Some(unrecorded.tiers),
         names_group_id: affiliation::own_group(&call.context).bytes().to_vec().into(),
         has_patches: call.context.read_local(|tables| Ok(PATCH_BYTES.get(tables)? > 0)).await?,
         promises_two_failures: search.found,

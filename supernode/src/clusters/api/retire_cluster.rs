@@ -8,7 +8,6 @@ use proto::names_log::v1::command::Body as Command;
 
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
-use crate::core::refusal::Refusal;
 use crate::replication;
 
 pub(crate) async fn handle(
@@ -25,10 +24,8 @@ pub(crate) async fn handle(
         let command = log::RetireCluster { caller: Some(session.to_log_caller()), name: request.name.clone() };
         session.propose(&call, Command::RetireCluster(command)).await?;
         context.losses.check_due.notify_one();
-    } else if context.accepts(Command::ChangeReplication(log::ChangeReplication::default())) {
-        replication::api::admin::commit(&call, Change::RetireDrained(request.name.clone()), false).await?;
     } else {
-        return Err(Refusal::cluster_alive(&request.name).into());
+        replication::api::admin::commit(&call, Change::RetireDrained(request.name.clone()), false).await?;
     }
     tracing::warn!(cluster = request.name, "cluster retired");
     Ok(wire::RetireClusterReply {})

@@ -46,7 +46,7 @@ pub(crate) async fn handle(call: Call, request: wire::CheckInRequest) -> Result<
     if hosts.address != earlier.address {
         members.check_stopped(&machine)?;
     }
-    let (has_settings, table) = context.read_local(|db| Ok((settings::exist(db)?, settings::all(db)?))).await?;
+    let table = context.read_local(|tables| Ok(settings::all(tables)?)).await?;
     refuse_foreign_hosts(&call, &machine, &members, &table, &mut hosts).await?;
 
     let ca_pem = authority.certificate_pem();
@@ -56,7 +56,7 @@ pub(crate) async fn handle(call: Call, request: wire::CheckInRequest) -> Result<
         hosts: hosts.accepted.into_iter().collect(),
         processes: request.processes.into_iter().map(limit_texts).collect(),
         followed_ca: earlier.followed_ca.clone(),
-        configuration: request.configuration.filter(|_| has_settings).map(limit_configuration),
+        configuration: request.configuration.map(limit_configuration),
         may_restart: earlier.may_restart,
     };
     let shared = share_settings(context, &machine, &report, &members, &table).await?;
@@ -78,7 +78,7 @@ pub(crate) async fn handle(call: Call, request: wire::CheckInRequest) -> Result<
         membership: Some(members.membership(&machine, &authority)),
         chains,
         refused_hosts: hosts.refused,
-        shared: has_settings.then_some(shared),
+        shared: Some(shared),
     })
 }
 

@@ -10,7 +10,7 @@ use rusqlite::Connection;
 use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::LoginSession;
-use crate::core::metadata::Metadata;
+use crate::core::metadata::{Limits, Metadata};
 use crate::core::permission::Caller;
 use crate::model::access::rules;
 use crate::model::error::ApplyError;
@@ -22,7 +22,7 @@ pub(crate) async fn handle(call: Call, request: wire::MakeDirectoryRequest) -> R
     context.require_leader()?;
     let path = convert::parse_path(&request.path)?;
     let existing = request.existing().into();
-    let metadata = Metadata::new(request.metadata, context.metadata_limits())?;
+    let metadata = Metadata::new(request.metadata, Limits::Size)?;
     let command = log::MakeDirectory {
         caller: Some(session.to_log_caller()),
         path: path.as_str().to_owned(),

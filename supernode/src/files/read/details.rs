@@ -1,4 +1,4 @@
-//! The totals, rights and sharing state that a file manager shows with an entry. Needs feature level `BROWSING`.
+//! The totals, rights and sharing state that a file manager shows with an entry.
 
 use common::path::RemotePath;
 use common::time::ClusterTime;

@@ -1,7 +1,7 @@
 //! Returns a page of the names that refer to selected blobs. Only administrators may ask, because the reply names the
 //! files of all users (P9).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use common::ids::VersionId;
 use common::time::ClusterTime;
@@ -9,8 +9,6 @@ use proto::error::{ErrorCode, RpcError};
 use proto::loss::v1 as wire;
 use proto::loss::v1::Position;
 use proto::loss::v1::list_references_request::Selection;
-use proto::names_log::v1 as log;
-use proto::names_log::v1::command::Body as Command;
 use rusqlite::Connection;
 
 use crate::context::call::Call;
@@ -37,8 +35,6 @@ const REPLY_BYTES_MAX: usize = 512 << 10;
 #[derive(Clone)]
 enum Filter {
     Recorded,
-    /// The clusters' answers, for a group that does not record them yet.
-    Answered(BTreeMap<VersionId, Cause>),
     /// The other clusters that are not retired, and the cluster itself.
     OnlyIn(Vec<ClusterNumber>, ClusterNumber),
     Behind {
@@ -56,7 +52,7 @@ pub(crate) async fn handle(
     let (is_first, after) = (request.after.is_none(), request.after.unwrap_or_default());
     convert::check_number(after.number)?;
     let (filter, incomplete_because) = match request.selection {
-        Some(Selection::Unreadable(true)) => verify_page(&call, after.clone()).await?,
+        Some(Selection::Unreadable(true)) => (Filter::Recorded, verify_page(&call, after.clone()).await?),
         Some(Selection::Unreadable(false)) if is_first => {
             background::record_reported(context, context.require_leader()?).await?;
             // Read the reasons first: a check that ends in between has recorded its findings by then.
@@ -88,34 +84,26 @@ pub(crate) async fn handle(
     Ok(wire::ListReferencesReply { incomplete_because, ..reply })
 }
 
-/// Asks the clusters about the blobs of the page. Also returns why their answers may be incomplete.
-async fn verify_page(call: &Call, after: Position) -> Result<(Filter, Vec<String>), RpcError> {
+/// Asks the clusters about the blobs of the page, and records their answers. Returns why those may be incomplete.
+async fn verify_page(call: &Call, after: Position) -> Result<Vec<String>, RpcError> {
     let (holders, _) = call.scan(move |tables| Ok(references::page(tables, &after)?)).await?;
-    let is_recorded = call.context.accepts(Command::RecordLosses(log::RecordLosses::default()));
     let blobs = holders.into_iter().flat_map(|holder| holder.blobs).collect();
     let verdicts = verify(&call.context, blobs, None).await?.require_answers()?;
     let reason = (verdicts.unknown > 0).then(|| "some files have only copies that are still being examined".to_owned());
-    Ok((if is_recorded { Filter::Recorded } else { Filter::Answered(verdicts.causes) }, Vec::from_iter(reason)))
+    Ok(Vec::from_iter(reason))
 }
 
 impl Filter {
-    fn cause(&self, tables: &Connection, blob: VersionId) -> rusqlite::Result<Option<Cause>> {
-        match self {
-            Self::Answered(causes) => Ok(causes.get(&blob).copied()),
-            _ => loss::of_blob(tables, blob),
-        }
-    }
-
     fn selects(&self, tables: &Connection, blob: VersionId) -> rusqlite::Result<bool> {
         Ok(match self {
-            Self::Recorded | Self::Answered(_) => self.cause(tables, blob)?.is_some(),
+            Self::Recorded => loss::of_blob(tables, blob)?.is_some(),
             Self::OnlyIn(others, own) => StoredFile::find(tables, blob)?.is_some_and(|file| {
                 file.locations.iter().any(|location| location.cluster == *own)
                     && file.locations.iter().all(|location| location.damaged || !others.contains(&location.cluster))
             }),
             Self::Behind { with_lost } => {
                 backlog::find(tables, blob)?.is_some_and(|task| task.need.lacks_copy())
-                    || (*with_lost && self.cause(tables, blob)?.is_some_and(Cause::is_loss))
+                    || (*with_lost && loss::of_blob(tables, blob)?.is_some_and(Cause::is_loss))
             }
             Self::Blobs(ids) => ids.contains(&blob.get()),
         })
@@ -153,7 +141,7 @@ fn describe(
         if filter.selects(tables, blob)?
             && let Some(row) = version::by_id(tables, blob)?
         {
-            selected.push((filter.cause(tables, blob)?, blob, row.cluster, row.size_bytes));
+            selected.push((loss::of_blob(tables, blob)?, blob, row.cluster, row.size_bytes));
         }
     }
     let Some(&(cause, _, stored_in, _)) = selected.iter().min_by_key(|(cause, ..)| (cause.is_none(), *cause)) else {

@@ -32,7 +32,7 @@ pub(crate) async fn handle(call: Call, request: wire::WriteOffRequest) -> Result
         );
     }
     // Only its reports show that a cluster has reopened its recovery.
-    if context.backup_status().await?.is_some_and(|status| !status.unconfirmed.is_empty()) {
+    if !context.backup_status().await?.unconfirmed.is_empty() {
         return Err(unconfirmed_recovery().into());
     }
     let ids: Vec<u64> = holders.iter().map(|holder| convert::check_number(holder.version)).collect::<Result<_, _>>()?;
@@ -50,7 +50,7 @@ pub(crate) async fn handle(call: Call, request: wire::WriteOffRequest) -> Result
             RpcError::new(Kind::Retry, ErrorCode::Busy, "repair is examining the remaining copies of these files");
         return Err(error.hint("run the command again in a minute; `dbfs heal status` shows the progress"));
     }
-    let command = log::WriteOff { caller: Some(session.to_log_caller()), source: call.trail.source(), holders };
+    let command = log::WriteOff { caller: Some(session.to_log_caller()), source: Some(call.trail.source()), holders };
     let Reply::Worked(worked) = session.propose(&call, Command::WriteOff(command)).await? else {
         return Err(unexpected_reply());
     };

@@ -48,7 +48,8 @@ const OF_ALL_USERS: [&str; 18] = [
     "SELECT * FROM change_feeds ORDER BY bucket_id",
     "SELECT count(name) FROM snapshots",
     "SELECT coalesce(sum(snapshot_bytes), 0) FROM bucket_usage",
-    "SELECT count(*), count(lease) FROM mounts WHERE expires_millis > ?1",
+    "SELECT count(*), count(lease) FROM mounts \
+     WHERE expires_millis > ?1 AND mount_id NOT IN (SELECT mount_id FROM path_locks)",
     "SELECT count(*) FROM shares",
     "SELECT count(*) FROM bucket_policies WHERE clusters > 1",
     "SELECT count(*) FROM user_groups",

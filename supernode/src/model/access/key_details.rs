@@ -4,7 +4,7 @@
 
 use rusqlite::types::ToSqlOutput;
 use rusqlite::{Connection, Row};
-use service::row::{Column, sql};
+use service::row::{self, Column, sql};
 use zeroize::Zeroizing;
 
 use crate::core::key_id::AccessKeyId;
@@ -81,7 +81,7 @@ pub(crate) fn of_key(tables: &Connection, id: AccessKeyId) -> rusqlite::Result<K
 /// Translates a generated or chosen id, in any letter case. A generated id is not looked up.
 pub(crate) fn resolve_id(tables: &Connection, text: &str) -> rusqlite::Result<Option<AccessKeyId>> {
     match AccessKeyId::parse(text) {
-        None => TABLES.first(tables, "SELECT key_id FROM key_details WHERE chosen_id = ?1", [text]),
+        None => row::first(tables, "SELECT key_id FROM key_details WHERE chosen_id = ?1", [text]),
         generated => Ok(generated),
     }
 }

@@ -28,5 +28,5 @@ pub(crate) fn record(tables: &Connection, record: &Record) -> rusqlite::Result<(
 }
 
 pub(crate) fn last_wall_millis(tables: &Connection, id: AccessKeyId) -> rusqlite::Result<Option<u64>> {
-    TABLES.first(tables, "SELECT last_wall_millis FROM key_uses WHERE key_id = ?1", [sql(id)])
+    row::first(tables, "SELECT last_wall_millis FROM key_uses WHERE key_id = ?1", [sql(id)])
 }

@@ -149,7 +149,7 @@ pub(crate) fn visible(
 }
 
 pub(crate) fn count(tables: &Connection) -> rusqlite::Result<u64> {
-    TABLES.one(tables, "SELECT count(*) FROM shares", [])
+    row::one(tables, "SELECT count(*) FROM shares", [])
 }
 
 fn of_key(tables: &Connection, key: AccessKey) -> rusqlite::Result<Option<Share>> {

@@ -50,17 +50,11 @@ pub(crate) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
     }
     UPLOADS_IN_DOUBT.set(tables, abort_open_uploads(tables, at.now)?.into_iter().fold(in_doubt, u64::min))?;
     counter::SNAPSHOTS_IN_DOUBT.set(tables, counter::SNAPSHOT.get(tables)?)?;
-    if level_of_tables(tables)? >= levels::ADOPTION {
-        row::execute(tables, "DELETE FROM adoptions WHERE stored_as >= 0", [])?;
-    }
-    if level_of_tables(tables)? >= levels::MOUNTS {
-        registration::remove_all(tables)?;
-        // A mount may still use the number of a directory from the lost history.
-        counter::DIRECTORY.raise(tables, first)?;
-    }
-    if level_of_tables(tables)? >= levels::SAFEGUARDS {
-        counter::DELEGATION.raise(tables, first)?;
-    }
+    row::execute(tables, "DELETE FROM adoptions WHERE stored_as >= 0", [])?;
+    registration::remove_all(tables)?;
+    // A mount may still use the number of a directory from the lost history.
+    counter::DIRECTORY.raise(tables, first)?;
+    counter::DELEGATION.raise(tables, first)?;
     feed::start_timeline(tables, first)?;
     lost::close(tables, u64::MAX, at.now)?;
     lost::add(tables, UPLOAD.get(tables)? + 1, first, at.now)?;
@@ -152,9 +146,6 @@ pub(crate) fn confirm(tables: &Connection, now: ClusterTime) -> rusqlite::Result
 
 /// The latest timeline that `cluster` has reported.
 pub(crate) fn cluster_timeline(tables: &Connection, cluster: ClusterNumber) -> rusqlite::Result<u64> {
-    if level_of_tables(tables)? < levels::REPLICATION {
-        return Ok(0);
-    }
     Ok(row::first(tables, "SELECT timeline FROM cluster_timelines WHERE cluster = ?1", [sql(cluster)])?.unwrap_or(0))
 }
 

@@ -1,7 +1,6 @@
-//! Reads whole configurations, as a caller may see them. The queries work at every feature level.
+//! Reads whole configurations, as a caller may see them.
 
 use common::path::RemotePath;
-use consensus::level_of_tables;
 use proto::buckets::v1 as wire;
 use proto::rights::Rights;
 use rusqlite::Connection;
@@ -13,7 +12,6 @@ use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::{restrictions, settings, tier_table, usage};
 use crate::model::clusters::policy;
 use crate::model::error::ApplyError;
-use crate::model::levels;
 use crate::model::snapshots::visible;
 
 /// Up to `limit` buckets in which `caller` has a right, in order of name, beginning after the name `after`.
@@ -43,15 +41,13 @@ pub(crate) fn is_visible(tables: &Connection, caller: Caller, name: &str) -> rus
 /// Includes the quotas and the usage only if `caller` controls the bucket (P9).
 pub(crate) fn read(tables: &Connection, caller: Caller, bucket: &Bucket) -> Result<wire::Bucket, ApplyError> {
     let owner = user::by_id(tables, bucket.owner)?.ok_or_else(|| Refusal::no_bucket(&bucket.name))?;
-    let details = bucket::details(tables, bucket.id)?;
-    let has_trash_rules = level_of_tables(tables)? >= levels::TRASH_RULES;
-    let breakdown =
-        (has_trash_rules && caller.controls(owner.id)).then(|| usage::of_bucket(tables, bucket)).transpose()?;
-    let usage = caller.controls(owner.id).then(|| wire::Usage {
-        used_bytes: details.map_or(owner.used_bytes, |details| details.used_bytes),
+    let details = bucket::details(tables, bucket.id)?.unwrap_or_default();
+    let breakdown = caller.controls(owner.id).then(|| usage::of_bucket(tables, bucket)).transpose()?;
+    let usage = breakdown.map(|it| wire::Usage {
+        used_bytes: details.used_bytes,
         owner_used_bytes: owner.used_bytes,
         owner_quota_bytes: owner.quota_bytes,
-        breakdown: breakdown.map(|it| wire::UsageBreakdown {
+        breakdown: Some(wire::UsageBreakdown {
             file_bytes: it.files,
             history_bytes: it.history,
             trash_bytes: it.trash,
@@ -59,31 +55,26 @@ pub(crate) fn read(tables: &Connection, caller: Caller, bucket: &Bucket) -> Resu
             snapshot_bytes: it.snapshots,
         }),
     });
-    let details = details.unwrap_or_default();
     let restrictions = restrictions::of(tables, bucket.id)?;
-    let has_policy = level_of_tables(tables)? >= levels::REPLICATION;
-    let policy = has_policy.then(|| policy::of(tables, bucket.id)).transpose()?;
+    let policy = policy::of(tables, bucket.id)?;
     let tier = tier_table::named_policy(tables, bucket.id)?;
     let settings = settings::of_bucket(tables, bucket.id)?;
     let limits = settings.history_limits.unwrap_or_default();
     let config = wire::BucketConfig {
-        public: (level_of_tables(tables)? >= levels::PUBLIC_READ)
-            .then_some(settings.public_access_block != Some(public::FULL_BLOCK)),
-        snapshots: (level_of_tables(tables)? >= levels::SNAPSHOTS).then(|| settings.snapshots.unwrap_or_default()),
-        erasure: (level_of_tables(tables)? >= levels::ERASURE)
-            .then(|| settings.erasure.and_then(|policy| policy.code).unwrap_or_default()),
+        public: Some(settings.public_access_block != Some(public::FULL_BLOCK)),
+        snapshots: Some(settings.snapshots.unwrap_or_default()),
+        erasure: Some(settings.erasure.and_then(|policy| policy.code).unwrap_or_default()),
         erasure_after_millis: settings.erasure.map(|policy| policy.after_millis),
-        accept_lower_tolerance: (level_of_tables(tables)? >= levels::SAFEGUARDS)
-            .then_some(settings.accept_lower_tolerance),
-        changes: (level_of_tables(tables)? >= levels::SAFEGUARDS).then_some(settings.records_changes),
+        accept_lower_tolerance: Some(settings.accept_lower_tolerance),
+        changes: Some(settings.records_changes),
         owner: Some(owner.name),
         quota_bytes: usage.map(|_| details.quota_bytes.into()),
         audit_reads: Some(details.audit_reads),
         max_file_bytes: Some(restrictions.max_file_bytes.into()),
         allowed_extensions: Some(wire::Extensions { extensions: restrictions.allowed_extensions }),
         copies: Some(bucket.copies),
-        clusters: policy.map(|policy| policy.clusters),
-        cluster_sync: policy.map(|policy| policy.sync),
+        clusters: Some(policy.clusters),
+        cluster_sync: Some(policy.sync),
         tier_moves: tier.as_ref().map(|tier| tier.moves),
         tier_after_millis: tier.as_ref().filter(|tier| tier.moves).map(|tier| tier.after_millis),
         tier: Some(tier.map(|tier| tier.tier).unwrap_or_default()),
@@ -92,9 +83,9 @@ pub(crate) fn read(tables: &Connection, caller: Caller, bucket: &Bucket) -> Resu
         keep_versions_millis: Some(limits.age_millis_max.into()),
         object_lock: Some(settings.object_lock.is_some()),
         trash_millis: settings.trash_millis,
-        trash_strict: has_trash_rules.then_some(!settings.purges_trash),
-        links: has_trash_rules.then_some(!settings.forbids_links),
-        link_millis_max: has_trash_rules.then(|| settings.link_millis_max.into()),
+        trash_strict: Some(!settings.purges_trash),
+        links: Some(!settings.forbids_links),
+        link_millis_max: Some(settings.link_millis_max.into()),
     };
     let snapshot_count = visible::visible(tables, caller, bucket)?.len() as u32;
     Ok(wire::Bucket { name: bucket.name.clone(), config: Some(config), usage, snapshot_count })

@@ -1,4 +1,4 @@
-//! Rows of key-value stores, and the tombstones of purged stores. The queries work at every feature level.
+//! Rows of key-value stores, and the tombstones of purged stores.
 
 use common::error::Kind;
 use common::ids::{BucketId, ClusterId, UserId};
@@ -12,7 +12,6 @@ use crate::core::refusal::Refusal;
 use crate::model::added::AddedAt;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::clusters::cluster::ClusterNumber;
-use crate::model::counter::LOCATIONS_IN_DOUBT;
 use crate::model::error::ApplyError;
 use crate::model::levels;
 
@@ -55,7 +54,7 @@ pub(crate) fn by_name(tables: &Connection, name: &str) -> rusqlite::Result<Optio
     let query = "SELECT store_id, buckets.name, owner, shards, replicas, quota_bytes, cluster, cluster_id, retired
                  FROM buckets CROSS JOIN kv_stores USING (bucket_id) CROSS JOIN clusters USING (cluster)
                  WHERE buckets.name = ?1";
-    TABLES.first(tables, query, [name])
+    row::first(tables, query, [name])
 }
 
 /// The stores of `cluster` in order of name.
@@ -66,24 +65,20 @@ pub(crate) fn of_cluster(tables: &Connection, cluster: ClusterNumber) -> rusqlit
 /// The ids of up to `limit` purged stores whose purge `cluster` has not confirmed yet.
 pub(crate) fn tombstones(tables: &Connection, cluster: ClusterNumber, limit: u32) -> rusqlite::Result<Vec<u64>> {
     let query = "SELECT store_id FROM kv_tombstones WHERE cluster = ?1 ORDER BY store_id LIMIT ?2";
-    TABLES.all(tables, query, (sql(cluster), limit))
+    row::all(tables, query, (sql(cluster), limit))
 }
 
 /// Whether a store, a dropped store or a tombstone of `cluster` has this id.
 pub(crate) fn is_id_used(tables: &Connection, cluster: ClusterNumber, id: u64) -> rusqlite::Result<bool> {
     let query = "SELECT EXISTS (SELECT 1 FROM kv_stores WHERE store_id = ?2)
                  OR EXISTS (SELECT 1 FROM kv_tombstones WHERE cluster = ?1 AND store_id = ?2)";
-    TABLES.one(tables, query, (sql(cluster), sql(id)))
+    row::one(tables, query, (sql(cluster), sql(id)))
 }
 
 /// The ids of the stores of `cluster` that existed before a group was rebuilt. If the cluster has no placement for such
 /// a store, the store has lost its keys (P14).
 pub(crate) fn earlier(tables: &Connection, cluster: ClusterNumber) -> rusqlite::Result<Vec<u64>> {
-    if level_of_tables(tables)? >= levels::STORE_RECOVERY {
-        return row::all(tables, "SELECT store_id FROM kv_stores WHERE cluster = ?1 AND earlier", [sql(cluster)]);
-    }
-    let stores = if LOCATIONS_IN_DOUBT.get(tables)? > 0 { of_cluster(tables, cluster)? } else { Vec::new() };
-    Ok(stores.iter().map(|store| store.id).collect())
+    row::all(tables, "SELECT store_id FROM kv_stores WHERE cluster = ?1 AND earlier", [sql(cluster)])
 }
 
 /// Records that `cluster` was rebuilt, or the supernodes if it is `None`. Suspends all undo windows. Rebuilt

@@ -54,7 +54,7 @@ pub(crate) fn configuration(tables: &Connection, bucket: BucketId) -> rusqlite::
 
 /// The configuration of the first bucket after `bucket` that has one.
 pub(crate) fn next_after(tables: &Connection, bucket: BucketId) -> rusqlite::Result<Option<Configuration>> {
-    TABLES.first(tables, "SELECT * FROM bucket_settings WHERE bucket_id > ?1 ORDER BY bucket_id LIMIT 1", [sql(bucket)])
+    row::first(tables, "SELECT * FROM bucket_settings WHERE bucket_id > ?1 ORDER BY bucket_id LIMIT 1", [sql(bucket)])
 }
 
 /// Like [`next_after`], but reads only the settings.

@@ -24,7 +24,7 @@ pub(crate) type GroupTimeline = (ClusterNumber, u64);
 
 pub(crate) fn owning_timeline(tables: &Connection, tier: u64, group: ClusterNumber) -> rusqlite::Result<u64> {
     let query = "SELECT timeline FROM tier_owners WHERE tier_id = ?1 AND cluster = ?2";
-    Ok(TABLES.first(tables, query, (sql(tier), sql(group)))?.unwrap_or(0))
+    Ok(row::first(tables, query, (sql(tier), sql(group)))?.unwrap_or(0))
 }
 
 /// The owner to send to `cluster`; `None` if it has the default value.
@@ -36,9 +36,6 @@ pub(super) fn owner(tables: &Connection, tier: u64, cluster: ClusterNumber) -> r
 
 /// The groups that were rebuilt since the last takeover of `tier`. The tier is read-only unless there are none.
 pub(crate) fn rebuilt_groups(tables: &Connection, tier: u64) -> rusqlite::Result<Vec<GroupTimeline>> {
-    if !TABLES.exist(tables)? {
-        return Ok(Vec::new());
-    }
     let (mut groups, mut rebuilt) = (vec![(SUPERNODES, TIMELINE.get(tables)?)], Vec::new());
     for cluster in cluster::all(tables)?.iter().filter(|cluster| !cluster.retired) {
         groups.push((cluster.number, cluster_timeline(tables, cluster.number)?));

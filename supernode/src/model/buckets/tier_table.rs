@@ -72,17 +72,13 @@ pub(crate) fn require_by_name(tables: &Connection, name: &str) -> Result<Tier, A
     Ok(by_name(tables, name)?.ok_or_else(missing)?)
 }
 
-/// `None` below level `TIERS`.
-pub(crate) fn definitions(tables: &Connection, cluster: &Cluster) -> rusqlite::Result<Option<wire::Definitions>> {
-    if !TABLES.exist(tables)? {
-        return Ok(None);
-    }
+pub(crate) fn definitions(tables: &Connection, cluster: &Cluster) -> rusqlite::Result<wire::Definitions> {
     let define = |tier: Tier| {
         tier_ownership::owner(tables, tier.id, cluster.number).map(|owner| tier.definition(cluster.id, owner))
     };
     let tiers = all(tables)?.into_iter().map(define).collect::<rusqlite::Result<_>>()?;
     let uses_erasure = ERASURE_BUCKETS.get(tables)? > 0;
-    Ok(Some(wire::Definitions { tiers, policy_revision: TIER_POLICY.get(tables)?, uses_erasure }))
+    Ok(wire::Definitions { tiers, policy_revision: TIER_POLICY.get(tables)?, uses_erasure })
 }
 
 pub(crate) fn set(tables: &Connection, tier: &Tier) -> rusqlite::Result<()> {

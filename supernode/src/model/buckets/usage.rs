@@ -43,18 +43,10 @@ pub(crate) fn of_owner_for(tables: &Connection, bucket: &Bucket) -> rusqlite::Re
     Ok(Usage { purgeable: of_bucket(tables, bucket)?.purgeable, ..all })
 }
 
-/// The usage of `bucket`, as it limits a write for which the disks have no room.
-pub(crate) fn on_disks(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<Option<Usage>> {
-    (level_of_tables(tables)? >= levels::SPACE_RULES).then(|| of_bucket(tables, bucket)).transpose()
-}
-
-/// The usage of all buckets, or of those of `owner`. Leaves `purgeable` at 0. `None` below level `SNAPSHOTS`.
-pub(crate) fn total(tables: &Connection, owner: Option<UserId>) -> rusqlite::Result<Option<Usage>> {
-    if level_of_tables(tables)? < levels::SNAPSHOTS {
-        return Ok(None);
-    }
+/// The usage of all buckets, or of those of `owner`. Leaves `purgeable` at 0.
+pub(crate) fn total(tables: &Connection, owner: Option<UserId>) -> rusqlite::Result<Usage> {
     if let Some(owner) = owner {
-        return Ok(Some(Usage { purgeable: 0, ..of_owner(tables, owner)? }));
+        return Ok(Usage { purgeable: 0, ..of_owner(tables, owner)? });
     }
     let sum = |query: &str| row::one::<u64>(tables, query, []);
     let files = sum("SELECT coalesce(sum(bytes_below), 0) FROM buckets CROSS JOIN directories USING (directory_id)")?;
@@ -63,7 +55,7 @@ pub(crate) fn total(tables: &Connection, owner: Option<UserId>) -> rusqlite::Res
     let snapshots = sum("SELECT coalesce(sum(snapshot_bytes), 0) FROM bucket_usage")?;
     let used = sum("SELECT coalesce(sum(used_bytes), 0) FROM users")?;
     let trash = [files, history, parts, snapshots].into_iter().fold(used, u64::saturating_sub);
-    Ok(Some(Usage { files, history, parts, snapshots, trash, purgeable: 0 }))
+    Ok(Usage { files, history, parts, snapshots, trash, purgeable: 0 })
 }
 
 pub(crate) fn of_owner(tables: &Connection, owner: UserId) -> rusqlite::Result<Usage> {

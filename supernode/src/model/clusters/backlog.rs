@@ -137,7 +137,7 @@ pub(crate) fn verifications(tables: &Connection, first: Position, limit: u32) ->
 }
 
 pub(crate) fn totals(tables: &Connection) -> rusqlite::Result<Vec<Total>> {
-    TABLES.all(tables, "SELECT * FROM backlog_totals WHERE files != 0", [])
+    row::all(tables, "SELECT * FROM backlog_totals WHERE files != 0", [])
 }
 
 /// When the oldest pending copy was queued.

@@ -4,11 +4,7 @@ use proto::names::v1::ClusterLink;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
-use crate::model::added::AddedAt;
 use crate::model::clusters::cluster::ClusterNumber;
-use crate::model::levels;
-
-const TABLES: AddedAt = AddedAt(levels::CLUSTER_LINKS);
 
 /// Adds or removes the link between two clusters.
 pub(crate) fn set(tables: &Connection, [one, other]: [ClusterNumber; 2], is_linked: bool) -> rusqlite::Result<()> {
@@ -19,9 +15,9 @@ pub(crate) fn set(tables: &Connection, [one, other]: [ClusterNumber; 2], is_link
     row::execute(tables, statement, (sql(one.min(other)), sql(one.max(other))))
 }
 
-/// All links, in order of names. There are none before level `CLUSTER_LINKS`.
+/// All links, in order of names.
 pub(crate) fn all(tables: &Connection) -> rusqlite::Result<Vec<ClusterLink>> {
-    let mut names: Vec<(String, String)> = TABLES.all(
+    let mut names: Vec<(String, String)> = row::all(
         tables,
         "SELECT min(a.name, b.name), max(a.name, b.name) FROM cluster_links
          JOIN clusters a ON a.cluster = low JOIN clusters b ON b.cluster = high",

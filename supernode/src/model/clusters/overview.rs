@@ -2,7 +2,6 @@
 
 use common::ids::VersionId;
 use common::time::ClusterTime;
-use consensus::level_of_tables;
 use rusqlite::Connection;
 
 use crate::model::clusters::backlog::{self, TaskKind, Total};
@@ -10,8 +9,8 @@ use crate::model::clusters::cluster::{self, Cluster};
 use crate::model::clusters::condition::{self, ClusterCondition};
 use crate::model::clusters::location::Location;
 use crate::model::clusters::{policy, reconcile, scan};
+use crate::model::counter;
 use crate::model::versions::loss::{self, Cause};
-use crate::model::{counter, levels};
 
 /// Copies of lost content never finish, so they end up among this many oldest pending copies.
 const BLOCKING_COUNTED_MAX: u32 = 1000;
@@ -55,14 +54,10 @@ pub(crate) struct Overview {
 }
 
 impl Overview {
-    /// Returns `None` below level `REPLICATION`.
-    pub(crate) fn read(tables: &Connection) -> rusqlite::Result<Option<Self>> {
-        if level_of_tables(tables)? < levels::REPLICATION {
-            return Ok(None);
-        }
+    pub(crate) fn read(tables: &Connection) -> rusqlite::Result<Self> {
         let totals = backlog::totals(tables)?;
         let is_draining = totals.iter().any(|total| total.draining > 0);
-        Ok(Some(Self {
+        Ok(Self {
             clusters: condition::all(tables)?,
             totals,
             blocking_drain: if is_draining { count_blocking_drain(tables)? } else { 0 },
@@ -71,7 +66,7 @@ impl Overview {
             scanning: scan::is_running(tables)?,
             verifies_copies: reconcile::verifies_copies(tables)?,
             bytes_per_second_max: bytes_per_second_max(tables)?,
-        }))
+        })
     }
 
     /// Whether any file may need a copy. If none does, clusters do not poll for copy orders, and the supernodes do not

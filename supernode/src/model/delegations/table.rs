@@ -10,7 +10,7 @@ use proto::names_log::v1::demand::Reach;
 use proto::names_log::v1::{self as log, Demand, Recall};
 use rusqlite::types::ToSqlOutput;
 use rusqlite::{Connection, Row};
-use service::row::{Column, Encoded, NUMBER_MAX, sql, unreadable};
+use service::row::{self, Column, Encoded, NUMBER_MAX, sql, unreadable};
 
 use crate::core::delegation::demand::prefix_of;
 use crate::core::delegation::timer::{Holder, Recalled};
@@ -74,7 +74,7 @@ impl Delegation {
 }
 
 pub(crate) fn by_id(tables: &Connection, id: u64) -> rusqlite::Result<Option<Delegation>> {
-    TABLES.first(tables, "SELECT * FROM delegations WHERE delegation_id = ?1", [sql(id)])
+    row::first(tables, "SELECT * FROM delegations WHERE delegation_id = ?1", [sql(id)])
 }
 
 /// In order of path.
@@ -86,27 +86,27 @@ pub(crate) fn of_mount(tables: &Connection, mount: u64) -> rusqlite::Result<Vec<
 }
 
 pub(super) fn of_user(tables: &Connection, user: UserId) -> rusqlite::Result<Vec<Delegation>> {
-    TABLES.all(tables, "SELECT * FROM delegations WHERE user_id = ?1", [sql(user)])
+    row::all(tables, "SELECT * FROM delegations WHERE user_id = ?1", [sql(user)])
 }
 
 pub(super) fn count_of_user(tables: &Connection, user: UserId) -> rusqlite::Result<u64> {
-    TABLES.one(tables, "SELECT count(*) FROM delegations WHERE user_id = ?1", [sql(user)])
+    row::one(tables, "SELECT count(*) FROM delegations WHERE user_id = ?1", [sql(user)])
 }
 
 pub(super) fn count_of_mount(tables: &Connection, mount: u64) -> rusqlite::Result<u64> {
-    TABLES.one(tables, "SELECT count(*) FROM delegations WHERE mount_id = ?1", [sql(mount)])
+    row::one(tables, "SELECT count(*) FROM delegations WHERE mount_id = ?1", [sql(mount)])
 }
 
 /// The number of delegations of each of [`KINDS`].
 pub(crate) fn count_by_kind(tables: &Connection) -> rusqlite::Result<[u64; 3]> {
     let query = "SELECT count(*) FROM delegations WHERE kind = ?1";
-    let [read, create, write_back] = KINDS.map(|kind| TABLES.one(tables, query, [i32::from(kind)]));
+    let [read, create, write_back] = KINDS.map(|kind| row::one(tables, query, [i32::from(kind)]));
     Ok([read?, create?, write_back?])
 }
 
 pub(crate) fn holders(tables: &Connection) -> rusqlite::Result<Vec<Holder>> {
     let query = "SELECT DISTINCT user_id, mount_id FROM delegations WHERE user_id >= 0";
-    Ok(TABLES.all(tables, query, [])?.into_iter().map(|(user, mount)| Holder { user, mount }).collect())
+    Ok(row::all(tables, query, [])?.into_iter().map(|(user, mount)| Holder { user, mount }).collect())
 }
 
 /// The lowest id above `after` of a mount that has a delegation.
@@ -148,7 +148,7 @@ pub(crate) fn recalled(tables: &Connection) -> rusqlite::Result<BTreeMap<u64, Re
         has_report,
     };
     let query = "SELECT * FROM delegations WHERE allowed < kind AND allowed IN (0, 1, 2)";
-    let rows = TABLES.all::<Delegation>(tables, query, [])?;
+    let rows = row::all::<Delegation>(tables, query, [])?;
     rows.iter().map(|row| Ok((row.id, describe(row, has_report(tables, row.id)?)))).collect()
 }
 
@@ -197,7 +197,7 @@ pub(crate) fn recall(tables: &Connection, recall: &Recall) -> rusqlite::Result<(
                      WHERE delegation_id = ?1";
     recall.delegations.iter().try_for_each(|recalled| {
         let id = sql(recalled.id.min(NUMBER_MAX));
-        TABLES.execute(tables, statement, (id, i32::from(recalled.kind()), recall.is_urgent))
+        row::execute(tables, statement, (id, i32::from(recalled.kind()), recall.is_urgent))
     })
 }
 

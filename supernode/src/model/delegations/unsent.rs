@@ -10,7 +10,7 @@ use common::path::RemotePath;
 use proto::error::ErrorCode;
 use proto::mounts::v1::{DelegationKind, UnsentChanges, UnsentPath, UnsentScope};
 use rusqlite::Connection;
-use service::row::sql;
+use service::row::{self, sql};
 
 use super::table::{Delegation, has_report};
 use crate::core::refusal::Refusal;
@@ -44,7 +44,7 @@ pub(crate) fn resolve(
         let scope = if unsent.scope() == UnsentScope::None { UnsentScope::Tree } else { unsent.scope() };
         paths.extend(relative(&root, &path, scope));
     }
-    if !TABLES.exist(tables)? || !awaits_report(tables, row)? {
+    if !awaits_report(tables, row)? {
         return Ok(None);
     }
     let mut bytes: usize = paths.iter().map(|unsent| unsent.path.len() + ROW_BYTES).sum();
@@ -78,7 +78,7 @@ pub(crate) fn insert(tables: &Connection, row: &Delegation, paths: &[UnsentPath]
                      ON CONFLICT DO UPDATE SET scope = max(scope, excluded.scope)";
     [UnsentPath::default()].iter().chain(paths).try_for_each(|unsent| {
         let key = if unsent.path.is_empty() { String::new() } else { format!("/{}", unsent.path) };
-        TABLES.execute(tables, statement, (sql(row.id), key, i32::from(unsent.scope())))
+        row::execute(tables, statement, (sql(row.id), key, i32::from(unsent.scope())))
     })
 }
 

@@ -6,7 +6,6 @@ use common::error::Kind;
 use common::ids::UserId;
 use common::path::RemotePath;
 use common::time::ClusterTime;
-use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::mounts::v1::MountDescription;
 use proto::rights::Rights;
@@ -16,12 +15,8 @@ use service::row::{self, Encoded, NUMBER_MAX, sql, unreadable};
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::access::{rules, share, user};
-use crate::model::added::AddedAt;
 use crate::model::apply_context::{ApplyContext, MountContext};
 use crate::model::error::ApplyError;
-use crate::model::levels;
-
-const TABLES: AddedAt = AddedAt(levels::MOUNTS);
 
 /// How many mounts one change examines.
 const WRITERS_EXAMINED_MAX: u32 = 256;
@@ -174,14 +169,12 @@ pub(crate) fn has_other_writer(at: ApplyContext<'_>, path: &RemotePath, period: 
 /// Up to `limit` mounts that have not been renewed for `millis`.
 pub(crate) fn silent(tables: &Connection, now: ClusterTime, millis: u64, limit: u32) -> rusqlite::Result<Vec<u64>> {
     let query = "SELECT mount_id FROM mounts WHERE renewed_millis < ?1 ORDER BY renewed_millis LIMIT ?2";
-    TABLES.all(tables, query, (sql(now.as_millis().saturating_sub(millis)), limit))
+    row::all(tables, query, (sql(now.as_millis().saturating_sub(millis)), limit))
 }
 
 /// The number of live mounts, and of those with a lease.
 pub(crate) fn count_live(tables: &Connection, now: ClusterTime) -> rusqlite::Result<(u64, u64)> {
-    let mut query = "SELECT count(*), count(lease) FROM mounts WHERE expires_millis > ?1".to_owned();
-    if level_of_tables(tables)? >= levels::PATH_LOCKS {
-        query.push_str(" AND mount_id NOT IN (SELECT mount_id FROM path_locks)");
-    }
-    TABLES.one(tables, &query, [sql(now)])
+    let query = "SELECT count(*), count(lease) FROM mounts
+                 WHERE expires_millis > ?1 AND mount_id NOT IN (SELECT mount_id FROM path_locks)";
+    row::one(tables, query, [sql(now)])
 }

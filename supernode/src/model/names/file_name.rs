@@ -55,7 +55,7 @@ pub(crate) fn at(tables: &Connection, place: NameIn<'_>) -> rusqlite::Result<Opt
 
 /// Whether a file in `directory` has been renamed or linked.
 pub(crate) fn exist_in(tables: &Connection, directory: DirectoryId) -> rusqlite::Result<bool> {
-    TABLES.one(tables, "SELECT EXISTS (SELECT 1 FROM file_names WHERE directory_id = ?1)", [sql(directory)])
+    row::one(tables, "SELECT EXISTS (SELECT 1 FROM file_names WHERE directory_id = ?1)", [sql(directory)])
 }
 
 pub(crate) fn with_number(tables: &Connection, number: u64) -> rusqlite::Result<Vec<FileName>> {

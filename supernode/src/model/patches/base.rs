@@ -65,7 +65,7 @@ pub(crate) fn of_version(tables: &Connection, version: VersionId) -> rusqlite::R
 
 /// The base that is trimmed next, if that is due by `time`.
 pub(crate) fn next_due(tables: &Connection, time: ClusterTime) -> rusqlite::Result<Option<Base>> {
-    TABLES.first(tables, "SELECT * FROM patch_bases WHERE due_millis <= ?1 ORDER BY due_millis LIMIT 1", [sql(time)])
+    row::first(tables, "SELECT * FROM patch_bases WHERE due_millis <= ?1 ORDER BY due_millis LIMIT 1", [sql(time)])
 }
 
 /// The bases that are trimmed after `time`.

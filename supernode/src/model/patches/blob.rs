@@ -94,7 +94,7 @@ pub(crate) fn find_waiting(
 
 pub(crate) fn any_waiting(tables: &Connection, bucket: BucketId, now: ClusterTime) -> rusqlite::Result<bool> {
     let query = "SELECT EXISTS (SELECT 1 FROM trash WHERE bucket_id = ?1 AND due_millis > ?2 AND name = ?3)";
-    TABLES.one(tables, query, (sql(bucket), sql(now), WAITING))
+    row::one(tables, query, (sql(bucket), sql(now), WAITING))
 }
 
 /// Makes the blobs that wait in `bucket` due for release.

@@ -114,11 +114,9 @@ pub(crate) fn is_space_short(tables: &Connection, bytes_max: u64) -> rusqlite::R
     Ok(counter::PATCH_BYTES.get(tables)? > bytes_max / 2)
 }
 
-/// Returns `None` below level `SAFEGUARDS`. The status lacks the configured limit.
-pub(crate) fn status(tables: &Connection) -> rusqlite::Result<Option<PatchStatus>> {
-    let query = "SELECT count(*) FROM patch_chains WHERE idle_millis >= 0";
-    let Some(files) = TABLES.first(tables, query, [])? else { return Ok(None) };
-    let query = "SELECT count(*) FROM patch_chains WHERE failures > 0";
-    let failing_files = row::one(tables, query, [])?;
-    Ok(Some(PatchStatus { files, failing_files, bytes: counter::PATCH_BYTES.get(tables)?, bytes_max: 0 }))
+/// The status lacks the configured limit.
+pub(crate) fn status(tables: &Connection) -> rusqlite::Result<PatchStatus> {
+    let files = row::one(tables, "SELECT count(*) FROM patch_chains WHERE idle_millis >= 0", [])?;
+    let failing_files = row::one(tables, "SELECT count(*) FROM patch_chains WHERE failures > 0", [])?;
+    Ok(PatchStatus { files, failing_files, bytes: counter::PATCH_BYTES.get(tables)?, bytes_max: 0 })
 }

@@ -8,9 +8,9 @@ use proto::mounts::PATCH_BYTES_MAX;
 use proto::names::v1::StuckFold;
 use proto::names::v1::stuck_fold::Cause;
 use rusqlite::Connection;
-use service::row::sql;
+use service::row::{self, sql};
 
-use super::chain::{self, Chain, PENDING_BYTES_MAX, TABLES};
+use super::chain::{self, Chain, PENDING_BYTES_MAX};
 use super::fold;
 use crate::model::uploads::session;
 
@@ -30,9 +30,9 @@ pub(crate) fn find(tables: &Connection, now: ClusterTime) -> rusqlite::Result<Ve
     let failing = "SELECT chain_id FROM patch_chains WHERE failures > 0 AND failures >= ?1 LIMIT ?2";
     let full = "SELECT chain_id FROM patch_chains WHERE idle_millis = 0 AND pending_bytes > ?1 LIMIT ?2";
     let mut ids = BTreeSet::<u64>::new();
-    ids.extend(TABLES.all::<u64>(tables, failing, (FAILURES_MIN, EXAMINED_MAX))?);
-    ids.extend(TABLES.all::<u64>(tables, full, (sql(FULL_BYTES), EXAMINED_MAX))?);
-    ids.extend(TABLES.all::<u64>(tables, "SELECT chain_id FROM folds LIMIT ?1", [EXAMINED_MAX])?);
+    ids.extend(row::all::<u64>(tables, failing, (FAILURES_MIN, EXAMINED_MAX))?);
+    ids.extend(row::all::<u64>(tables, full, (sql(FULL_BYTES), EXAMINED_MAX))?);
+    ids.extend(row::all::<u64>(tables, "SELECT chain_id FROM folds LIMIT ?1", [EXAMINED_MAX])?);
     let mut stuck = Vec::new();
     for id in ids {
         let chain = chain::referenced(tables, id)?;

@@ -83,11 +83,6 @@ pub(crate) fn allows(tables: &Connection, target: Target<'_>) -> rusqlite::Resul
     Ok(find_hold(tables, target)?.is_none())
 }
 
-/// Whether the leader may propose the commands of timers. Below level `SAFEGUARDS`, they would ignore a recovery.
-pub(crate) fn allows_timers(tables: &Connection) -> rusqlite::Result<bool> {
-    Ok(level_of_tables(tables)? >= levels::SAFEGUARDS || !is_recovering(tables)?)
-}
-
 /// Whether the rebuild of any group is unconfirmed.
 fn is_recovering(tables: &Connection) -> rusqlite::Result<bool> {
     Ok(LOCATIONS_IN_DOUBT.get(tables)? > 0)

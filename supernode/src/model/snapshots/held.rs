@@ -83,9 +83,9 @@ pub(crate) fn hand_over(tables: &Connection, bucket: BucketId, id: u64, limit: u
     Ok(())
 }
 
-/// The number of snapshots in all buckets, and the bytes that they hold. Returns `None` below level `SNAPSHOTS`.
-pub(crate) fn totals(tables: &Connection) -> rusqlite::Result<Option<SnapshotStatus>> {
-    let Some(snapshots) = TABLES.first(tables, "SELECT count(name) FROM snapshots", [])? else { return Ok(None) };
+/// The number of snapshots in all buckets, and the bytes that they hold.
+pub(crate) fn totals(tables: &Connection) -> rusqlite::Result<SnapshotStatus> {
+    let snapshots = row::one(tables, "SELECT count(name) FROM snapshots", [])?;
     let held_bytes = row::one(tables, "SELECT coalesce(sum(snapshot_bytes), 0) FROM bucket_usage", [])?;
-    Ok(Some(SnapshotStatus { snapshots, held_bytes, ..SnapshotStatus::default() }))
+    Ok(SnapshotStatus { snapshots, held_bytes, ..SnapshotStatus::default() })
 }

@@ -52,7 +52,7 @@ pub(crate) fn path_of(tables: &Connection, version: &Version) -> rusqlite::Resul
 pub(crate) fn is_needed(tables: &Connection, blob: VersionId) -> rusqlite::Result<bool> {
     let query = "SELECT EXISTS (SELECT 1 FROM saved_entries WHERE version_id = ?1)
                      OR EXISTS (SELECT 1 FROM extents CROSS JOIN saved_entries USING (version_id) WHERE blob_id = ?1)";
-    TABLES.one::<bool>(tables, query, [sql(blob)])
+    row::one::<bool>(tables, query, [sql(blob)])
 }
 
 /// Removes the saved entries of `version` from all snapshots, even from locked ones. Works at every feature level.

@@ -54,7 +54,7 @@ impl View {
 
 /// The snapshots of `bucket`, oldest first.
 pub(crate) fn of_bucket(tables: &Connection, bucket: BucketId) -> rusqlite::Result<Vec<Snapshot>> {
-    TABLES.all(
+    row::all(
         tables,
         "SELECT * FROM snapshots WHERE bucket_id = ?1 AND name IS NOT NULL ORDER BY snapshot_id",
         [sql(bucket)],

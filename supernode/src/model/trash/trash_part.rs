@@ -22,7 +22,7 @@ pub(crate) struct Part {
 /// Returns the part of `item` that was at `path`. Returns `None` unless `item` is a directory that was an ancestor of
 /// `path` and contains that entry.
 pub(crate) fn find(connection: &Connection, item: &Item, path: &RemotePath) -> rusqlite::Result<Option<Part>> {
-    if !are_separate(connection)? {
+    if level_of_tables(connection)? < levels::TRASH_PARTS {
         return Ok(None);
     }
     let Content::Directory(mut parent) = item.content()? else {
@@ -69,9 +69,4 @@ pub(crate) fn children(
     parts.sort_by(|one, other| one.name.cmp(&other.name));
     parts.truncate(limit);
     Ok(parts)
-}
-
-/// Whether users can list, restore and purge the parts of a deleted directory separately.
-pub(crate) fn are_separate(connection: &Connection) -> rusqlite::Result<bool> {
-    Ok(level_of_tables(connection)? >= levels::TRASH_PARTS)
 }

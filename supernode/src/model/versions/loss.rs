@@ -71,10 +71,6 @@ impl Cause {
     }
 }
 
-pub(crate) fn is_recorded(tables: &Connection) -> rusqlite::Result<bool> {
-    TABLES.exist(tables)
-}
-
 /// Whether any blob is lost or offline.
 pub(crate) fn exists(tables: &Connection) -> rusqlite::Result<bool> {
     Ok(!page(tables, VersionId::new(0), 1)?.is_empty())

@@ -38,7 +38,7 @@ pub(crate) fn restart(tables: &Connection, cluster: ClusterNumber) -> rusqlite::
 
 pub(crate) fn running(tables: &Connection) -> rusqlite::Result<Vec<Check>> {
     let query = "SELECT * FROM loss_checks WHERE cluster > 0 AND position > 0 ORDER BY cluster";
-    TABLES.all(tables, query, [])
+    row::all(tables, query, [])
 }
 
 /// Ignores the progress of an earlier round.

@@ -6,7 +6,6 @@
 
 use common::ids::{BucketId, DirectoryId, VersionId};
 use common::time::ClusterTime;
-use consensus::level_of_tables;
 use proto::loss::v1 as wire;
 use proto::loss::v1::{Kind, Position};
 use proto::objects::path_of_key;
@@ -16,11 +15,11 @@ use service::row::{self, sql};
 use crate::core::node::Content;
 use crate::model::buckets::bucket;
 use crate::model::names::{history, tree};
+use crate::model::schema;
 use crate::model::snapshots::lost;
 use crate::model::trash::deadline;
 use crate::model::trash::trash_item::Item;
 use crate::model::versions::{extents, multipart, version};
-use crate::model::{levels, schema};
 
 /// Rows that one page examines.
 const PAGE_ROWS: u32 = 2000;
@@ -46,7 +45,6 @@ pub(crate) struct Name {
 /// Returns the rows after `after`, and the position of the next page.
 pub(crate) fn page(tables: &Connection, after: &Position) -> rusqlite::Result<(Vec<Holder>, Option<Position>)> {
     let (kind, range) = (after.kind(), (sql(after.number), PAGE_ROWS));
-    let has_snapshots = level_of_tables(tables)? >= levels::SNAPSHOTS;
     let by_number = |rows: Vec<(u64, Option<VersionId>)>| -> Vec<(u64, String, Option<VersionId>)> {
         rows.into_iter().map(|(number, id)| (number, String::new(), id)).collect()
     };
@@ -72,12 +70,12 @@ pub(crate) fn page(tables: &Connection, after: &Position) -> rusqlite::Result<(V
         }
         Kind::Upload => {
             let query = "SELECT multipart_id, multipart_id FROM multiparts WHERE multipart_id > ?1 ORDER BY multipart_id LIMIT ?2";
-            (by_number(row::all(tables, query, range)?), has_snapshots.then_some(Kind::Snapshot))
+            (by_number(row::all(tables, query, range)?), Some(Kind::Snapshot))
         }
         Kind::Snapshot => {
             let query = "SELECT version_id, version_id FROM saved_entries WHERE version_id > ?1
                          GROUP BY version_id ORDER BY version_id LIMIT ?2";
-            (if has_snapshots { by_number(row::all(tables, query, range)?) } else { Vec::new() }, None)
+            (by_number(row::all(tables, query, range)?), None)
         }
     };
     let (is_full, mut holders, mut count, mut last) = (rows.len() == PAGE_ROWS as usize, Vec::new(), 0, None);

@@ -44,7 +44,7 @@ pub(crate) async fn handle(call: Call, request: wire::ChangeFilesRequest) -> Res
         request: Some(request),
         wall_millis: context.clock.wall().as_millis(),
         trash_keep_millis: context.config.timings.trash_keep.as_millis(),
-        source: call.trail.source(),
+        source: Some(call.trail.source()),
         copies: u32::try_from(context.group.copies()).unwrap_or(u32::MAX),
         inline_bytes_max: context.config.limits.inline_total_bytes_max.get(),
         inline_file_bytes_max: context.inline_file_bytes_max().get(),

@@ -4,7 +4,6 @@ use proto::mounts::v1::ExpectedFile;
 use proto::rights::Rights;
 
 use super::*;
-use crate::model::levels;
 
 const FILE: &str = "/ada/d/f";
 const COPY: &str = "/ada/d/f.conflict";
@@ -132,17 +131,13 @@ fn right_guess_of_a_hidden_file_fails_like_a_wrong_one() {
 }
 
 #[test]
-fn condition_needs_the_level_and_a_whole_digest() {
-    let mut group = TestGroup::at_level(levels::ERASURE);
+fn condition_needs_a_whole_digest() {
+    let mut group = TestGroup::new();
     group.put("ada", FILE);
     group.put("ada", "/ada/source");
     let short = ExpectedFile { number: u64::MAX, digest: vec![1].into() };
     let target = new_file(&group, short.clone());
-    let opening = uploads::opening(&mut group, SHARED, FILE, Some(target.clone()));
-    assert_eq!(group.code(Command::OpenUpload(opening)), "E_FEATURE_LEVEL");
     let actions =
         [put(target, b"new"), rename_over(&group, short.clone()), Action::Remove(removal(&group, FILE, short))];
-    assert_eq!(actions.clone().map(|action| group.act(SHARED, action)), ["E_FEATURE_LEVEL"; 3]);
-    group.migrate(levels::SAFEGUARDS);
     assert_eq!(actions.map(|action| group.act(SHARED, action)), ["E_DIGEST"; 3]);
 }

@@ -101,7 +101,6 @@ fn set_time_of_a_directory_lasts_until_its_names_change() {
     };
     make(&mut group, "-5");
     let versions = [group.put("ada", "/ada/d/f"), group.put("ada", "/ada/d/f")];
-    assert_eq!(group.mount(SHARED, Step::Begin, "/ada"), "E_FEATURE_LEVEL");
     group.migrate(levels::MOUNTS);
     assert_eq!(group.inode("/ada/d/f").number, 2 * versions[1].get(), "the earlier level stored no inode");
     assert_eq!(group.inode("/ada/d").modified_nanos, -5);

@@ -6,7 +6,6 @@ use proto::objects::v1::Write;
 use super::*;
 use crate::model::audit::audit_log;
 use crate::model::clusters::backlog;
-use crate::model::levels;
 use crate::replication::tests::World;
 use crate::uploads::read;
 
@@ -52,11 +51,8 @@ fn version_is_published_and_audited_at_its_latest_target() {
 }
 
 #[test]
-fn upload_needs_the_level_and_a_target_in_its_bucket() {
-    let mut group = TestGroup::at_level(levels::LOST_CONTENT);
-    let early = opening(&mut group, SHARED, "/ada/f", None);
-    assert_eq!(group.code(Command::OpenUpload(early)), "E_FEATURE_LEVEL");
-    group.migrate(levels::MOUNTS);
+fn upload_needs_a_target_in_its_bucket() {
+    let mut group = TestGroup::new();
     for (target, expected) in [(None, "E_INVALID"), (Some(group.target("/bob/f", CHOSEN)), "E_OTHER_BUCKET")] {
         let id = open(&mut group, ("root", 1, false), "/ada/f", target);
         assert_eq!(group.publish(id, 100), expected);

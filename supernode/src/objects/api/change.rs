@@ -36,7 +36,7 @@ pub(crate) async fn handle(
         changes: request.changes,
         wall_millis: context.clock.wall().as_millis(),
         trash_keep_millis: context.config.timings.trash_keep.as_millis(),
-        source: call.trail.source(),
+        source: Some(call.trail.source()),
     });
     // The caller may have lost a right after its first attempt was applied (P4).
     let reply = match allowed {

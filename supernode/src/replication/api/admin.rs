@@ -11,7 +11,6 @@ use rusqlite::Connection;
 
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
-use crate::context::names_group::unexpected_reply;
 use crate::context::{Context, convert};
 use crate::model::buckets::bucket;
 use crate::model::clusters::backlog::{self, TaskKind, Total};
@@ -103,7 +102,7 @@ pub(crate) async fn commit(call: &Call, change: Change, dry_run: bool) -> Result
 
 async fn read_status(call: &Call) -> Result<names::ReplicationStatus, RpcError> {
     let overview = call.read(|tables| Ok(Overview::read(tables)?)).await?;
-    Ok(status(&call.context, &overview.ok_or_else(unexpected_reply)?))
+    Ok(status(&call.context, &overview))
 }
 
 pub(crate) fn status(context: &Context, overview: &Overview) -> names::ReplicationStatus {

@@ -36,7 +36,7 @@ fn fewer_clusters_keep_the_copy_that_was_read_and_is_intact() {
         world.set_policy(1, false);
         copy_all(&mut world);
         assert_eq!(holders(&world).len(), 2);
-        assert_eq!(Overview::read(&world.group.tables).unwrap().unwrap().files(TaskKind::Verify), 1);
+        assert_eq!(Overview::read(&world.group.tables).unwrap().files(TaskKind::Verify), 1);
         (0..2).for_each(|_| world.verify(Some(rotten)));
         world.check();
         assert_eq!((holders(&world), world.group.count("backlog")), (vec![number(1 - rotten)], 0));

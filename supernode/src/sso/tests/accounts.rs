@@ -11,7 +11,6 @@ use crate::core::user_name;
 use crate::machine::fixture::{TestGroup, user_command};
 use crate::model::access::{group, user};
 use crate::model::audit::audit_log;
-use crate::model::levels;
 
 /// A login with a token that no earlier login has used. It is as release 0.2.0 proposes it, without transliteration.
 fn login(bench: &mut TestGroup, subject: &str, name: &str, groups: &[&str]) -> log::SsoLogin {
@@ -141,15 +140,13 @@ fn local_administrator_remains_and_a_disabled_user_stays_disabled() {
 }
 
 #[test]
-fn imported_identity_is_unique_and_needs_the_feature_level() {
-    let mut bench = TestGroup::at_level(levels::PUBLIC_READ);
+fn imported_identity_is_unique() {
+    let mut bench = TestGroup::new();
     let import = |bench: &mut TestGroup, name| {
         let password_hash = user_name::identity("https://id.example", "1");
         let user = log::CreateUser { password_hash, ..user_command(name, false, false, Some(bench.caller("root"))) };
         bench.code(Command::CreateUser(user))
     };
-    assert_eq!([import(&mut bench, "eve"), log_in(&mut bench, "1", "eve")], ["E_FEATURE_LEVEL"; 2]);
-    bench.migrate(levels::SINGLE_SIGN_ON);
     assert_eq!([import(&mut bench, "eve"), import(&mut bench, "kim")], ["ok", "E_USER_EXISTS"]);
     assert_eq!(log_in(&mut bench, "1", "other"), "eve");
 }

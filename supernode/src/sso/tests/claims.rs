@@ -9,7 +9,6 @@ use super::accounts::{groups_of, run};
 use crate::config::Sso;
 use crate::core::id_token::Verified;
 use crate::machine::fixture::TestGroup;
-use crate::model::levels;
 use crate::sso::claims::{admit, limit_groups, needs_profile, plan_login};
 use crate::sso::core::spelling;
 
@@ -154,8 +153,6 @@ fn subject_claim_keeps_accounts_and_never_matches_another_claim() {
         let token = json!({"sub": sub, "oid": oid, "name": "Eve"});
         assert_eq!(log_in(&mut bench, &format!("subject_claim: {claim}"), &token), name, "{token}");
     }
-    let mut older = TestGroup::at_level(levels::ERASURE);
-    assert_eq!(log_in(&mut older, "subject_claim: oid", &json!({"oid": 7})), "E_FEATURE_LEVEL");
     let token = json!({"blank": " ", "list": ["a"], "float": 1e30, "long": "x".repeat(256), "email": "a@b"});
     for claim in ["absent", "blank", "list", "float", "long", "email"] {
         let refusal = plan(&settings(&format!("subject_claim: {claim}")), &token, &Value::Null).unwrap_err();

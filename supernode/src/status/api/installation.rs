@@ -100,10 +100,10 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
     let requests_queued = if is_admin { lanes.iter().map(|lane| lane.queued()).sum() } else { 0 };
     let names = group_status(context);
     Ok(wire::StatusReply {
-        backup: if is_admin { context.backup_status().await? } else { None },
+        backup: if is_admin { Some(context.backup_status().await?) } else { None },
         stranded_stores: if is_admin { stranded::all(context).await? } else { Vec::new() },
         dropped_stores: if is_admin { dropped_stores } else { 0 },
-        losses: if is_admin { crate::losses::status::read(context).await? } else { None },
+        losses: if is_admin { Some(crate::losses::status::read(context).await?) } else { None },
         snapshots: facts.snapshots,
         space: facts.space.and_then(|rows| rows.status(context)),
         refused_writes: view::refused_writes(context, session).await?,
@@ -181,12 +181,12 @@ fn read_status_rows(tables: &Connection, session: LoginSession, wall_millis: u64
             total: installation(tables)?,
             uploads_open: Some(open_count(tables, UPLOADS_COUNTED_MAX)?),
             buckets_with_one_copy: bucket::count_with_one_copy(tables)?,
-            access: access_totals(tables)?,
-            replication: Overview::read(tables)?,
+            access: Some(access_totals(tables)?),
+            replication: Some(Overview::read(tables)?),
             tiers: tier_status::Rows::read(tables)?,
-            snapshots: crate::snapshots::read::status(tables, wall_millis)?,
+            snapshots: Some(crate::snapshots::read::status(tables, wall_millis)?),
             erasure: Some(Policies::read(tables)?),
-            patches: chain::status(tables)?,
+            patches: Some(chain::status(tables)?),
             space,
         });
     }

@@ -12,7 +12,6 @@ use crate::context::convert;
 use crate::context::login_session::LoginSession;
 use crate::core::page;
 use crate::model::delegations::queries::{Extent, check_read};
-use crate::model::trash::trash_part;
 use crate::trash::read::{ListedItem, Listing, children, list};
 
 pub(crate) async fn handle(call: Call, request: wire::ListRequest) -> Result<wire::ListReply, RpcError> {
@@ -25,10 +24,7 @@ pub(crate) async fn handle(call: Call, request: wire::ListRequest) -> Result<wir
     if let Some(id) = request.children_of {
         let (id, after) = (convert::check_number(id)?, position.unwrap_or_default());
         let found = call
-            .scan(move |tables| match trash_part::are_separate(tables)? {
-                true => children(tables, session.caller(tables)?, (id, &path), (&after, limit), now),
-                false => session.caller(tables).map(|_| Vec::new()),
-            })
+            .scan(move |tables| children(tables, session.caller(tables)?, (id, &path), (&after, limit), now))
             .await?;
         let last =
             found.last().filter(|_| found.len() >= limit).and_then(|last| last.part.as_ref()?.rsplit('/').next());

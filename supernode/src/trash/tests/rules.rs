@@ -99,7 +99,6 @@ fn every_kind_of_write_purges_only_the_oldest_trash_that_it_needs() {
 #[test]
 fn owner_quota_purges_only_the_written_bucket_and_never_strict_trash() {
     let mut group = TestGroup::at_level(levels::BUCKET_CONFIG);
-    assert_eq!(configure(&mut group, "ada", "ada", only!(trash_strict: false), false), "E_FEATURE_LEVEL");
     group.migrate(levels::LATEST);
     group.tables.execute("UPDATE users SET quota_bytes = 300 WHERE name = 'ada'", []).unwrap();
     assert_eq!(configure(&mut group, "ada", "one", BucketConfig::default(), true), "ok");

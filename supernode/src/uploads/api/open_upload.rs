@@ -30,7 +30,7 @@ use crate::context::memory::open_sessions::OpenSession;
 use crate::context::names_group::unexpected_reply;
 use crate::context::{Context, convert};
 use crate::core::key_id::scope_idempotency_key;
-use crate::core::metadata::Metadata;
+use crate::core::metadata::{Limits, Metadata};
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::core::{attributes, fingerprint, update};
@@ -65,7 +65,7 @@ pub(crate) async fn open(
     let is_sparse = request.is_sparse;
     let home = ClusterId::try_from(request.home_cluster_id.as_ref()).ok();
     let mut command =
-        log::OpenUpload { source: call.trail.source(), ..build_open_command(context, session, &path, request)? };
+        log::OpenUpload { source: Some(call.trail.source()), ..build_open_command(context, session, &path, request)? };
     let placement = Placement::read(context, &command, home, is_sparse).await?;
     if repeatable && context.sessions.by_key(epoch, user, key).is_some() {
         // Renewing an in-memory session proposes no command, so check the right to write here.
@@ -230,7 +230,7 @@ pub(super) fn build_open_command(
     // A client that preserves the metadata of a lost or patched file sends these keys back.
     request.metadata.remove(proto::metadata::LOST);
     request.metadata.remove(proto::metadata::PATCH_DIGEST);
-    let metadata = Metadata::new(request.metadata, context.metadata_limits())?.into_log();
+    let metadata = Metadata::new(request.metadata, Limits::Size)?.into_log();
     let mut upload = log::OpenUpload {
         command_digest: Vec::new().into(),
         caller: Some(session.to_log_caller()),
@@ -255,7 +255,7 @@ pub(super) fn build_open_command(
 fn build_write(context: &Context, text: &str) -> Result<Write, RpcError> {
     let malformed = || Refusal::invalid(ErrorCode::Metadata, format!("the value of {WRITE_KEY} is malformed"));
     let write = Write::from_metadata(text).ok_or_else(malformed)?;
-    context.admit_write(&write)?;
+    context.require_leader()?;
     if write.for_append {
         if context.patch_bytes_max() == 0 {
             return Err(Refusal::not_inline("patches are turned off").into());

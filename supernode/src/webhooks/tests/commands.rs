@@ -7,7 +7,6 @@ use proto::webhooks::RULES_MAX;
 use proto::webhooks::v1::Remove;
 
 use super::*;
-use crate::model::levels;
 use crate::model::webhooks::webhook;
 use crate::webhooks::apply::WEBHOOKS_MAX;
 use crate::webhooks::{audit, status};
@@ -33,11 +32,8 @@ fn only_administrators_add_webhooks_up_to_the_limit() {
 }
 
 #[test]
-fn commands_need_the_level_but_not_the_tables() {
-    let mut group = TestGroup::at_level(levels::ERASURE);
-    assert_eq!(change(&mut group, "root", "hook", Action::Add(add())).unwrap_err(), "E_FEATURE_LEVEL");
-    assert_eq!(set_rules(&mut group, "ada", &[]).unwrap_err(), "E_FEATURE_LEVEL");
-    group.migrate(levels::SAFEGUARDS);
+fn commands_work_before_the_tables_exist() {
+    let mut group = TestGroup::new();
     assert_eq!(set_rules(&mut group, "ada", &[]), Ok(()));
     assert_eq!(set_rules(&mut group, "ada", &[rule("")]).unwrap_err(), "E_WEBHOOK_NOT_FOUND");
     assert_eq!(group.code(Command::AdvanceWebhook(log::AdvanceWebhook::default())), "ok");

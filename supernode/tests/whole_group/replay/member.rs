@@ -6,7 +6,7 @@ use common::checksum::crc64;
 use common::ids::{Epoch, LogIndex};
 use common::time::ClusterTime;
 use consensus::{CommandContext, FeatureLevel, Machine, set_level_of_tables};
-use dbfs_supernode::names_machine;
+use dbfs_supernode::{NamesMachine, names_machine};
 use prost::Message;
 use proto::names_log::v1::{Command, Reply};
 use rusqlite::Connection;
@@ -98,6 +98,10 @@ pub fn describe(event: &Event) -> String {
 pub fn replay(log: &Log) -> Result<(), String> {
     let mut member = Member::new();
     for (index, recorded) in log.steps.iter().enumerate() {
+        if is_refused_below_floor(&member, recorded) {
+            member.sequence += 1;
+            continue;
+        }
         let event = recorded.event.as_ref().unwrap();
         let difference = match member.apply(recorded.now_millis, event) {
             Ok(step) if step == *recorded => continue,
@@ -113,6 +117,12 @@ pub fn replay(log: &Log) -> Result<(), String> {
         return Err(format!("{}, step {index}, level {}: {difference}", log.name, member.level));
     }
     Ok(())
+}
+
+/// This build does not know the levels of old commands. No real log has such a command, because no leader proposes it.
+fn is_refused_below_floor(member: &Member, recorded: &Step) -> bool {
+    member.level < NamesMachine::FLOOR.get()
+        && decode::<Reply>(&recorded.reply).refusal.is_some_and(|refusal| refusal.code == "E_FEATURE_LEVEL")
 }
 
 fn describe_tables(earlier: &[Step], recorded: &Step, replayed: &Step) -> String {

@@ -21,15 +21,12 @@ mod recording;
 use std::path::{Path, PathBuf};
 
 use consensus::Machine;
-use dbfs_supernode::names_machine;
+use dbfs_supernode::{NamesMachine, names_machine};
 
 use coverage::declaration_of;
 use generator::{Plan, THEMES, explore, generate, lose_rights};
 use member::{decode, replay};
 use recording::Recording;
-
-/// The level of the previous release.
-const PREVIOUS_LEVEL: u32 = 21;
 
 fn recordings() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/recordings")
@@ -70,7 +67,7 @@ fn record_the_logs_of_this_release() {
 fn plans(last_level: u32) -> impl Iterator<Item = Plan> {
     (0..THEMES.len() as u64).map(move |number| Plan {
         seed: u64::from(last_level) * 1000 + number,
-        first_level: if number % 3 == 2 { PREVIOUS_LEVEL } else { last_level },
+        first_level: if number % 3 == 2 { NamesMachine::FLOOR.get() } else { last_level },
         last_level,
         commands: 400,
     })

@@ -5,7 +5,6 @@ use proto::mounts::v1::UnsentScope::{self, Attributes, Time, Tree};
 use super::*;
 use crate::model::delegations::queries::{Extent, check_read, is_being_recalled};
 use crate::model::delegations::unsent;
-use crate::model::levels;
 
 fn report(paths: &[(&str, UnsentScope)]) -> wire::UnsentChanges {
     let to_wire =
@@ -109,13 +108,4 @@ fn report_with_an_invalid_path_is_refused() {
     for path in ["../f", "a\0"] {
         assert_eq!(code(unsent::resolve(&group.tables, &row, &report(&[(path, Tree)]))), "E_PATH", "{path}");
     }
-}
-
-#[test]
-fn report_has_no_effect_below_its_level() {
-    let mut group = TestGroup::at_level(levels::SAFEGUARDS);
-    group.put("ada", "/ada/up/d/f");
-    assert_eq!(group.mount(DELEGATE, Step::Begin, "/ada"), "ok");
-    group.recall_queue();
-    assert!(!group.report(&report(&[])) && !group.passes("/ada/up/d/f", Extent::Entry));
 }

@@ -102,10 +102,6 @@ fn link_needs_a_writable_file_and_a_free_name_in_its_bucket() {
     group.mount(HOLDER, Step::Begin, "/ada/d");
     assert_eq!(group.link(SHARED, "/ada/d/f", "/ada/e/f"), "E_LEASED");
     assert_eq!(group.count("file_names"), 0);
-
-    let mut group = TestGroup::at_level(levels::SNAPSHOTS);
-    group.put("ada", "/ada/f");
-    assert_eq!(group.act(SHARED, group.link_action("/ada/f", "/ada/g")), "E_FEATURE_LEVEL");
 }
 
 #[test]

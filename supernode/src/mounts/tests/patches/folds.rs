@@ -68,11 +68,11 @@ fn failed_fold_is_reported_and_repeated_and_cannot_publish_late() {
     site.begin_idle_folds();
     let first = site.folds()[0];
     assert_eq!(site.poll(Planner { running: Vec::new(), ..site.planner(None) }), 0);
-    assert_eq!(chain::status(&site.group.tables).unwrap().unwrap().failing_files, 1);
+    assert_eq!(chain::status(&site.group.tables).unwrap().failing_files, 1);
     assert_eq!(site.begin_idle_folds(), 1);
     assert_eq!(site.finish_fold(first), "E_UPLOAD_ABORTED");
     site.finish_folds();
-    assert_eq!(chain::status(&site.group.tables).unwrap().unwrap().failing_files, 0);
+    assert_eq!(chain::status(&site.group.tables).unwrap().failing_files, 0);
 }
 
 #[test]

@@ -52,7 +52,7 @@ fn large_hole_is_folded_only_when_the_fold_is_needed() {
     assert_eq!(site.fold_sizes(), [11]);
     site.finish_folds();
     assert!(site.planner(None).plan(&site.group.tables).unwrap().is_none());
-    assert_eq!(chain::status(&site.group.tables).unwrap().unwrap().files, 0);
+    assert_eq!(chain::status(&site.group.tables).unwrap().files, 0);
 
     let awaited = site.resolve("ada", "/ada/image0", None, Reading::default()).unwrap().content.unfolded();
     site.poll(site.planner(awaited));

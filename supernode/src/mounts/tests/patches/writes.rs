@@ -10,7 +10,6 @@ use proto::rights::Rights;
 use super::{LOG, Site, range, window_at};
 use crate::changes::tests::Watcher;
 use crate::machine::fixture::TestGroup;
-use crate::model::levels;
 use crate::mounts::tests::digest;
 use crate::objects::tests::objects::change;
 
@@ -158,9 +157,6 @@ fn malformed_patch_is_refused() {
     let endless = Patch { ranges: vec![zeros(u64::MAX - 1, 9)], size: u64::MAX, ..site.patch(LOG, Vec::new()) };
     assert!(site.send(endless).is_err());
     site.assert_no_patches();
-
-    let mut old = Site { bytes_max: 0, ..Site::with_log(TestGroup::at_level(levels::ERASURE)) };
-    assert_eq!(old.send(old.appending(LOG, b"a", Growth::None)), Err("E_FEATURE_LEVEL".into()));
 }
 
 #[test]

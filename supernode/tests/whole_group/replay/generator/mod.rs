@@ -94,6 +94,7 @@ pub const THEMES: [&[Kind]; 9] = [
 pub struct Plan {
     pub seed: u64,
     /// The level of the first half of the log. The second half rises in random steps toward `last_level`.
+    /// It must not be below the floor, because this build does not know which commands such a level lacks.
     pub first_level: u32,
     pub last_level: u32,
     pub commands: u64,
