@@ -39,11 +39,6 @@ pub(crate) fn check_bucket(bucket: &S3Bucket) -> Result<(), Error> {
     bucket_url(bucket).map(drop)
 }
 
-/// Whether a bucket of `location` uses virtual-host addressing.
-pub fn uses_virtual_host(location: &Location) -> bool {
-    location.primary.iter().chain(&location.replica).any(|bucket| bucket.endpoint.contains(TIER_BUCKET_IN_HOST))
-}
-
 /// Whether two locations have the same primary bucket and prefix. Different names of one server are not recognized.
 pub fn is_same_place(first: &Location, second: &Location) -> bool {
     let bucket_of = |location: &Location| {

@@ -5,7 +5,6 @@ use proto::erasure::Code;
 use proto::error::{ErrorCode, RpcError};
 use rusqlite::Connection;
 
-use super::policies::needs_upgrade;
 use crate::context::Context;
 use crate::context::memory::cluster_reports::{ReportView, count_storage_nodes};
 use crate::core::refusal::Refusal;
@@ -22,10 +21,6 @@ pub(crate) async fn require_clusters(context: &Context, code: Code) -> Result<()
 
 /// One cluster of sufficient size is enough. The others keep replicas.
 pub(super) fn check(code: Code, clusters: &[(&Cluster, Option<&ReportView>)]) -> Result<(), Refusal> {
-    if let Some((cluster, _)) = clusters.iter().find(|(_, report)| report.is_some_and(needs_upgrade)) {
-        let message = format!("cluster {} needs an upgrade to use erasure coding", cluster.name);
-        return Err(Refusal::invalid(ErrorCode::FeatureLevel, message).hint("upgrade all of its nodes"));
-    }
     let present = match clusters.iter().map(|(cluster, report)| (count_nodes(cluster, *report), &cluster.name)).max() {
         Some((nodes, _)) if nodes >= code.width() as usize => return Ok(()),
         Some((nodes, name)) => format!("the largest cluster, {name}, has {nodes}"),

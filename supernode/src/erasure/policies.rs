@@ -2,7 +2,6 @@
 
 use proto::erasure::v1::ClusterReport;
 use rusqlite::Connection;
-use service::cluster_levels;
 
 use crate::context::memory::cluster_reports::{REPORT_AGE_MAX, ReportView};
 use crate::model::counter::{ERASURE_BUCKETS, TIER_POLICY};
@@ -25,14 +24,6 @@ impl Policies {
         let is_current = reported.as_ref().is_some_and(|it| it.policy_revision == self.revision);
         let mut status = reported.or_else(|| self.uses_erasure.then(ClusterReport::default))?;
         status.busy |= !is_current || report.is_none_or(|report| report.age > REPORT_AGE_MAX);
-        if report.is_some_and(needs_upgrade) {
-            "some of its nodes need an upgrade".clone_into(&mut status.held_because);
-        }
         Some(status)
     }
-}
-
-/// A new cluster needs a moment to raise its level.
-pub(super) fn needs_upgrade(report: &ReportView) -> bool {
-    report.level < cluster_levels::ERASURE && report.reporting_for > REPORT_AGE_MAX
 }

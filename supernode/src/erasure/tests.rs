@@ -47,7 +47,7 @@ fn report(states: &[NodeState], erasure: Option<ClusterReport>) -> ReportView {
         status: Arc::new(ClusterStatus { nodes, erasure, ..ClusterStatus::default() }),
         age: Duration::ZERO,
         reporting_for: Duration::from_secs(60),
-        level: cluster_levels::ERASURE,
+        level: cluster_levels::LATEST,
         refuses_because: None,
         strength: 1.0,
         refuses_briefly: false,
@@ -147,19 +147,17 @@ fn every_kind_of_stored_version_gets_the_policy_of_its_bucket() {
 }
 
 #[test]
-fn code_needs_one_large_cluster_and_no_old_one() {
+fn code_needs_one_large_cluster() {
     let alpha = cluster::by_name(&TestGroup::new().tables, "alpha").unwrap().unwrap();
     let check = |reports: &[&ReportView]| {
         admission::check("2+1".parse().unwrap(), &Vec::from_iter(reports.iter().map(|it| (&alpha, Some(*it)))))
     };
     let small = report(&[NodeState::Live, NodeState::Live, NodeState::Draining, NodeState::Gone], None);
     let large = report(&[NodeState::Live, NodeState::Live, NodeState::Dead], None);
-    let old = ReportView { level: cluster_levels::ORIGINS, ..large.clone() };
     let expected = "the erasure code 2+1 needs 3 nodes in one cluster, but the largest cluster, alpha, has 2";
     assert_eq!(check(&[&small]).unwrap_err().message(), expected);
     assert_eq!(check(&[]).unwrap_err().code(), "E_NODES_NEEDED");
     assert_eq!(check(&[&small, &large]), Ok(()));
-    assert_eq!(check(&[&large, &old]).unwrap_err().code(), "E_FEATURE_LEVEL");
 }
 
 #[test]

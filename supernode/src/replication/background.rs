@@ -9,7 +9,6 @@ use proto::error::RpcError;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use server::background::Step;
-use service::cluster_levels;
 
 use crate::context::Context;
 use crate::context::memory::cluster_reports::ReportView;
@@ -91,12 +90,7 @@ async fn observe(
         // This leader is new, and the first report may still arrive.
         return Ok(log::ClusterCondition { reports: known.reports, dead: known.dead, weight: known.weight, ..silent });
     };
-    let since_change = context.clock.now().since(*context.copies.changed_at.lock());
     let weight = match report.refuses_because {
-        // A new cluster raises its feature level a few seconds after it starts. Keep its placement weight meanwhile, so
-        // that uploads wait instead of failing.
-        _ if report.level < cluster_levels::REPLICATION && since_change <= context.policy().silence_max => known.weight,
-        _ if report.level < cluster_levels::REPLICATION => 0,
         None => (report.strength * 100.0).ceil() as u32,
         Some(_) if report.refuses_briefly => known.weight,
         Some(_) => 0,

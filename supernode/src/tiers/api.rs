@@ -53,9 +53,6 @@ pub(crate) async fn change(call: Call, request: wire::ChangeTiersRequest) -> Res
         Some(Change::Add(add)) => {
             let location = add.location.unwrap_or_default();
             let buckets = Buckets::open(&location, &context.clock, CHECK_TIMEOUT)?;
-            if tier::location::uses_virtual_host(&location) {
-                require_virtual_host_levels(context)?;
-            }
             check_place_is_free(&call, &add.name, &location).await?;
             let (known, rebuilt) = find(&call, &add.name).await?;
             let mut retained = check_access(context, &buckets, request.dry_run || !rebuilt.is_empty()).await?;
@@ -170,15 +167,6 @@ async fn prepare_takeover(
         Box::pin(rivals::displace(context, known.id, &buckets.primary)).await?;
     }
     Ok(Some(found))
-}
-
-fn require_virtual_host_levels(context: &Context) -> Result<(), RpcError> {
-    let (features, level) = ("tiers with virtual-host addressing", service::cluster_levels::TIER_VIRTUAL_HOST);
-    if context.reports.all(context.policy()).values().any(|report| report.level < level) {
-        let message = format!("{features} need feature level {level} in all clusters");
-        return Err(RpcError::new(Kind::Invalid, ErrorCode::FeatureLevel, message).hint("upgrade all nodes"));
-    }
-    Ok(())
 }
 
 /// Checks that the S3 buckets of a tier are accessible. A dry run writes nothing to them.

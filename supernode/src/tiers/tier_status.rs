@@ -3,7 +3,6 @@
 use common::ids::ClusterId;
 use proto::tier::v1 as wire;
 use rusqlite::Connection;
-use service::cluster_levels;
 
 use crate::context::Context;
 use crate::context::memory::cluster_reports::{REPORT_AGE_MAX, ReportView};
@@ -54,8 +53,7 @@ impl Rows {
         let is_unused = |id: u64, report: &ReportView| {
             let is_current =
                 report.status.tiers.as_ref().is_some_and(|all| all.policy_revision == self.policy_revision);
-            report.level < cluster_levels::TIERS
-                || is_current && tier_report(report, id).is_some_and(|it| it.removing && it.unused)
+            is_current && tier_report(report, id).is_some_and(|it| it.removing && it.unused)
         };
         let mut removing = self.tiers.iter().filter(|(tier, _)| tier.removing).map(|(tier, _)| tier.id);
         removing.find(|id| reports.iter().all(|(_, report)| report.as_ref().is_some_and(|it| is_unused(*id, it))))
@@ -111,14 +109,6 @@ impl Rows {
         status.report_age_millis = status.report_age_millis.max(report.map_or(0, |it| it.age.as_millis() as u64));
         add_usage(status.usage.get_or_insert_default(), &usage);
         // Add no problem for a cluster without a report, because the installation's status already lists it as silent.
-        let needs_upgrade =
-            |report: &ReportView| report.level < cluster_levels::TIERS && report.reporting_for > REPORT_AGE_MAX;
-        if report.is_some_and(needs_upgrade) {
-            status.problems.push(format!("cluster {cluster} needs an upgrade to use tiers"));
-        }
-        if status.read_only && report.is_some_and(|report| report.level < cluster_levels::TIER_TAKEOVER) {
-            status.problems.push(format!("cluster {cluster} needs an upgrade to treat the tier as read-only"));
-        }
         if let Some(own) = own.filter(|own| !own.problem.is_empty()) {
             status.problems.push(format!("cluster {cluster}: {}", own.problem));
         }

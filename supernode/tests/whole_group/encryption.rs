@@ -11,8 +11,7 @@ use proto::buckets::v1::{BucketConfig, ConfigureBucketRequest};
 use proto::kv::v1::CreateStoreRequest;
 use proto::kv::v1::stores_client::StoresClient;
 use proto::names::v1::NodeState;
-use proto::registry::v1::{HeartbeatReply, HeartbeatRequest};
-use service::cluster_levels::KV_STORES;
+use proto::registry::v1::HeartbeatReply;
 use tonic::transport::Channel;
 
 use crate::support::{Client, Cluster, Installation, ROOT_PASSWORD, Supernode, opened};
@@ -53,7 +52,7 @@ async fn report_nodes(cluster: &mut Cluster, has_key: Option<bool>) -> Heartbeat
         (node.heartbeat_age_millis, node.encrypted) = (has_key.map(|_| 0), has_key == Some(true));
     }
     cluster.status.accepts_files = has_key.is_some();
-    let report = HeartbeatRequest { feature_level: KV_STORES.get(), ..cluster.report() };
+    let report = cluster.report();
     eventually("a heartbeat", async || cluster.send(report.clone()).await).await
 }
 

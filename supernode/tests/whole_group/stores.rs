@@ -32,7 +32,7 @@ impl World {
     async fn start() -> Self {
         let (installation, supernode, root, mut cluster) = small().await;
         cluster.status.nodes.iter_mut().for_each(|node| node.set_state(names::NodeState::Live));
-        cluster.send(report(&cluster)).await.unwrap();
+        cluster.send(cluster.report()).await.unwrap();
         let (channel, ada) = (installation.channel(&supernode.address), root.with_user("ada").await);
         Self { installation, supernode, channel, root, ada, cluster }
     }
@@ -76,10 +76,6 @@ impl World {
             access::ChangeGrantRequest { path: "/db".to_owned(), grantee, add: rights.bits(), remove: 0, kind: 0 };
         AccessClient::new(self.channel.clone()).change_grant(self.root.request(grant)).await.unwrap();
     }
-}
-
-fn report(cluster: &Cluster) -> HeartbeatRequest {
-    HeartbeatRequest { feature_level: 5, ..cluster.report() }
 }
 
 fn new_store(name: &str, shards: u32) -> kv::CreateStoreRequest {
@@ -135,7 +131,7 @@ async fn users_see_only_their_stores_and_usage_needs_the_list_right() {
     let store_id = world.create_store("db", 1).await.unwrap();
     let shards = vec![kv::ShardStatus { keys: 5, ..Default::default() }];
     world.cluster.status.stores = vec![kv::StoreStatus { store_id, shards, ..Default::default() }];
-    world.cluster.send(report(&world.cluster)).await.unwrap();
+    world.cluster.send(world.cluster.report()).await.unwrap();
     let ada = &world.ada;
     for hidden in [world.open(ada, "db").await.unwrap_err(), world.list(ada, "db").await.unwrap_err()] {
         assert_eq!((&hidden.code, &hidden.message, &hidden.hint), (&absent.code, &absent.message, &absent.hint));

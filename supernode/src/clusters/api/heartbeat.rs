@@ -147,9 +147,8 @@ async fn check_histories(
     let previous = context.reports.all(context.policy()).remove(&id);
     if previous.is_none_or(|report| !report.status.divergences.contains(latest)) {
         let step = Some(Step::ClusterDiverged(log::Done {}));
-        context
-            .propose(Command::Recovery(log::Recovery { cluster_id: id.bytes().to_vec().into(), step }), None)
-            .await?;
+        let command = log::Recovery { cluster_id: id.bytes().to_vec().into(), step };
+        context.propose(Command::Recovery(command), None).await?;
     }
     Ok(())
 }

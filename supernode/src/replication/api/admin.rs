@@ -130,9 +130,7 @@ fn route(context: &Context, overview: &Overview, total: &Total) -> names::Replic
         [None, _] => "the source cluster is retired".to_owned(),
         [_, None] => "no further cluster exists".to_owned(),
         [Some(one), _] | [_, Some(one)] if !one.reports => format!("cluster {} sends no heartbeats", one.name),
-        [_, Some(target)] if !target.accepts_copies() => {
-            format!("cluster {} accepts no new files, or needs an upgrade", target.name)
-        }
+        [_, Some(target)] if !target.accepts_copies() => format!("cluster {} accepts no new files", target.name),
         [_, Some(target)] => context.copies.recent_error(target.id, context.clock.now()).unwrap_or_default(),
     };
     let [source, target] = ends.map(|end| end.map(|one| one.name.clone()).unwrap_or_default());

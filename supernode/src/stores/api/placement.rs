@@ -42,7 +42,6 @@ pub(super) async fn choose(
         let recent = reports.get(&cluster.id).filter(|report| report.age <= policy.silence_max);
         let own = stores.iter().filter(|store| store.cluster == cluster.number);
         let dropped = dropped.iter().filter(|store| store.cluster == cluster.number);
-        let waited = recent.map_or_else(|| context.reports.silence(ours, cluster.id), |report| report.reporting_for);
         Candidate {
             id: cluster.id,
             name: cluster.name,
@@ -50,7 +49,7 @@ pub(super) async fn choose(
             replicas: own.map(|store| u64::from(store.shards) * u64::from(store.replicas)).sum(),
             dropped_replicas: dropped.map(|store| u64::from(store.shards) * u64::from(store.replicas)).sum(),
             report: recent.map(|report| summarize(report, requires_keys)),
-            starting: waited <= STARTUP_MAX,
+            starting: context.reports.silence(ours, cluster.id) <= STARTUP_MAX,
         }
     };
     let candidates: Vec<Candidate> = clusters.into_iter().map(candidate).collect();
@@ -67,7 +66,6 @@ fn summarize(report: &ReportView, requires_keys: bool) -> Report {
         may_become_ready && !is_ready(node) && silent_millis <= STARTUP_MAX.as_millis()
     };
     Report {
-        level: report.level,
         nodes_live: nodes().filter(is_ready).count() as u64,
         nodes_pending: nodes().filter(is_pending).count() as u64,
         is_growing: report.status.automatic_durability && report.status.nodes.len() < 3,

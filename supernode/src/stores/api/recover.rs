@@ -9,12 +9,9 @@ use proto::error::{ErrorCode, RpcError};
 use proto::kv::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
-use proto::names_log::v1::command::Body as Command;
-use service::cluster_levels;
 use service::row::NUMBER_MAX;
 
 use super::{list, placement};
-use crate::context::Context;
 use crate::context::access_change::commit;
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
@@ -65,12 +62,6 @@ async fn keep_survivors(
     store: &KvStore,
     shards: &[u32],
 ) -> Result<Option<u64>, RpcError> {
-    let change = Some(Change::KeepSurvivors(log::KeepSurvivors::default()));
-    if !call.context.accepts(Command::ChangeAccess(log::ChangeAccess { change, ..log::ChangeAccess::default() }))
-        || !has_safeguards(&call.context, store)?
-    {
-        return Ok(None);
-    }
     let status = list::read(call, session, store.name.clone()).await?.pop().and_then(|store| store.status);
     let status = status.ok_or_else(|| no_report_error(store))?;
     let mut selected = shards.iter().filter_map(|index| status.shards.get(*index as usize));
@@ -88,9 +79,8 @@ async fn rebuild_shards(call: &Call, store: &KvStore, shards: &[u32]) -> Result<
     let rebuild = validate_shards(store, shards)?;
     let cluster = context.active_clusters().await?.into_iter().find(|cluster| cluster.id == store.cluster_id);
     let cluster = cluster.ok_or_else(|| super::open::store_lost_error(&store.name))?;
-    if !has_safeguards(context, store)? {
-        let message = format!("cluster {} cannot rebuild shards yet", cluster.name);
-        return Err(RpcError::new(Kind::Conflict, ErrorCode::FeatureLevel, message).hint("upgrade all its nodes"));
+    if !context.reports.all(context.policy()).contains_key(&store.cluster_id) {
+        return Err(no_report_error(store));
     }
     let record = audit_record(store, "rebuild", &rebuild);
     call.trail.announce(&record).await?;
@@ -98,12 +88,6 @@ async fn rebuild_shards(call: &Call, store: &KvStore, shards: &[u32]) -> Result<
     context.ask_cluster(&cluster, Question::ResetShards(order)).await?;
     call.trail.record(record);
     Ok(())
-}
-
-/// Whether the cluster of `store` can rebuild shards and keep their survivors.
-fn has_safeguards(context: &Context, store: &KvStore) -> Result<bool, RpcError> {
-    let reports = context.reports.all(context.policy());
-    Ok(reports.get(&store.cluster_id).ok_or_else(|| no_report_error(store))?.level >= cluster_levels::SAFEGUARDS)
 }
 
 fn no_report_error(store: &KvStore) -> RpcError {

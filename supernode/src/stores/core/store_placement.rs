@@ -4,14 +4,12 @@ use std::time::Duration;
 
 use common::error::Kind;
 use common::ids::ClusterId;
-use consensus::FeatureLevel;
 use proto::error::ErrorCode;
 use proto::kv::REPLICAS_PER_NODE_MAX;
-use service::cluster_levels::KV_STORES;
 
 use crate::core::refusal::Refusal;
 
-/// The time that a starting cluster gets to send its first report, and then to raise its feature level.
+/// The time that a starting cluster gets to send its first report.
 pub(crate) const STARTUP_MAX: Duration = Duration::from_secs(15);
 /// The limit that also counts dropped stores (P10). It leaves room to drop all stores and create them again.
 const RUNNING_PER_NODE_MAX: u64 = 2 * REPLICAS_PER_NODE_MAX;
@@ -34,7 +32,6 @@ pub(crate) struct Candidate {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Report {
-    pub(crate) level: FeatureLevel,
     pub(crate) nodes_live: u64,
     /// Nodes that are joining, have only just become silent, or have yet to report a required master key.
     pub(crate) nodes_pending: u64,
@@ -77,7 +74,7 @@ impl Candidate {
         if self.draining {
             return refuse("is draining".to_owned(), false);
         }
-        let Some(Report { level, nodes_live, nodes_pending, is_growing }) = self.report else {
+        let Some(Report { nodes_live, nodes_pending, is_growing }) = self.report else {
             return refuse("sends no heartbeats".to_owned(), self.starting);
         };
         let nodes_live = if is_growing && replicas == 3 && nodes_live > 0 { replicas } else { nodes_live };
@@ -96,10 +93,6 @@ impl Candidate {
                 format!("runs {} replicas of dropped stores, which `dbfs kv purge` deletes", self.dropped_replicas);
             return refuse(reason, nodes_pending > 0);
         }
-        if level < KV_STORES {
-            let reason = format!("is at feature level {level} and needs {KV_STORES}: upgrade all its nodes");
-            return refuse(reason, self.starting);
-        }
         Ok(total * 1000 / nodes_live.max(1))
     }
 }
@@ -108,7 +101,7 @@ impl Candidate {
 mod tests {
     use super::*;
 
-    const HEALTHY: Report = Report { level: KV_STORES, nodes_live: 3, nodes_pending: 0, is_growing: false };
+    const HEALTHY: Report = Report { nodes_live: 3, nodes_pending: 0, is_growing: false };
 
     fn cluster(number: u8, replicas: u64, report: Option<Report>) -> Candidate {
         let (id, name) = (ClusterId::new([number; 16]), format!("c{number}"));
@@ -131,13 +124,10 @@ mod tests {
 
     #[test]
     fn only_transient_placement_failures_are_retryable() {
-        let old = Some(Report { level: service::cluster_levels::RECOVERY, ..HEALTHY });
         let small = |nodes_pending| cluster(1, 0, Some(Report { nodes_live: 2, nodes_pending, ..HEALTHY }));
         for (candidate, kind, reason) in [
             (cluster(1, 0, None), Kind::Conflict, "no heartbeats"),
             (Candidate { starting: true, ..cluster(1, 0, None) }, Kind::Retry, "no heartbeats"),
-            (cluster(1, 0, old), Kind::Conflict, "feature level 4"),
-            (Candidate { starting: true, ..cluster(1, 0, old) }, Kind::Retry, "feature level 4"),
             (small(0), Kind::Conflict, "needs 3 live nodes"),
             (small(1), Kind::Retry, "needs 3 live nodes"),
             (cluster(1, 190, Some(HEALTHY)), Kind::Conflict, "193 replicas in all"),

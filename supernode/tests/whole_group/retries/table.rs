@@ -13,7 +13,7 @@ use prost::bytes::Bytes;
 use proto::access::v1 as access;
 use proto::control::{Rpc, send_encoded};
 use proto::names::v1 as names;
-use proto::registry::v1::{HeartbeatRequest, OrderOutcome};
+use proto::registry::v1::OrderOutcome;
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
@@ -114,9 +114,9 @@ impl Table {
         let channels = addresses.iter().map(|address| installation.gateway_channel(address)).collect();
         let mut root = Sender { channels, token: String::new() };
         root.log_in("root", ROOT_PASSWORD).await;
-        let born_millis = eventually("the feature level, and inline files", async || {
+        let born_millis = eventually("inline files", async || {
             let reply = root.send(&hello(), None).await.unwrap();
-            (reply.feature_level >= 20 && reply.inline_file_bytes_max > 0).then_some(reply.names_time_millis)
+            (reply.inline_file_bytes_max > 0).then_some(reply.names_time_millis)
         })
         .await;
         let mut table = Self {
@@ -212,7 +212,7 @@ impl Table {
     pub async fn add_cluster(&mut self, name: &str, number: u8) {
         let connect = |address: &String| Cluster::new(&self.installation, address, name, number);
         let links = Vec::from_iter(self.addresses.iter().map(connect));
-        let mut report = HeartbeatRequest { feature_level: 10, ..links[0].report() };
+        let mut report = links[0].report();
         for node in &mut report.status.as_mut().unwrap().nodes {
             node.set_state(names::NodeState::Live);
             node.load.as_mut().unwrap().free_bytes = 1 << 37;
