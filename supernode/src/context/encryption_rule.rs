@@ -48,7 +48,7 @@ pub(crate) const fn lacks_key(node: &NodeStatus) -> bool {
 }
 
 /// Whether the rule excludes the whole cluster: none of its nodes encrypts, or its leader would write to a node without
-/// a key, as the leader of an earlier release does.
+/// a key.
 pub(crate) fn excludes(status: &ClusterStatus) -> bool {
     let keyless = || status.nodes.iter().filter(|node| lacks_key(node));
     let is_writable = |node: &NodeStatus| node.disks.iter().any(|disk| disk.refuses_because.is_empty());

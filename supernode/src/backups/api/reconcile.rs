@@ -9,7 +9,6 @@
 //! Invariant (P6): the tables are read after the cluster has answered. The tables are thus at least as recent as the
 //! answer, so a concurrent upload never looks unreferenced.
 
-use common::error::Kind;
 use common::ids::VersionId;
 use common::path::RemotePath;
 use prost::Message;
@@ -165,14 +164,7 @@ async fn reconcile_strays(
     reply: &mut wire::ReconcileReply,
 ) -> Result<(), RpcError> {
     let (context, number) = (&call.context, cluster.number);
-    let listed = match context.ask_cluster(cluster, Question::StraysAfter(request.version_after)).await {
-        // The cluster runs an earlier release. It can have stray versions only if it was rebuilt.
-        Err(error) if error.kind == Kind::Invalid => {
-            let timeline = call.read(move |tables| Ok(recovery::cluster_timeline(tables, number)?)).await?;
-            wire::ClusterReply { unexamined: timeline > 0, ..wire::ClusterReply::default() }
-        }
-        listed => listed?,
-    };
+    let listed = context.ask_cluster(cluster, Question::StraysAfter(request.version_after)).await?;
     reply.examined &= !listed.unexamined;
     reply.absent = listed.absent;
     let Some(last) = listed.versions.last() else { return Ok(()) };
@@ -298,7 +290,7 @@ pub(crate) async fn confirm(
         pages += 1;
         let is_stored = call.step(pages).replay(session).await?.is_some();
         let Reply::Adopted(page) = commit(pages, step).await? else { return Err(unexpected_reply()) };
-        if request.paged && (page.more || !page.adopted.is_empty()) {
+        if page.more || !page.adopted.is_empty() {
             let target = |file: &wire::RecoveredFile| (file.path.clone(), format!("adopted version={}", file.version));
             for (target, detail) in page.adopted.iter().map(target) {
                 call.trail.record(Record { target, detail, ..Record::default() });
@@ -306,7 +298,7 @@ pub(crate) async fn confirm(
             return Ok(wire::ConfirmRecoveryReply { more: true, ..page });
         }
         // More versions may have been staged since an earlier attempt found none (P6).
-        if !page.more && !is_stored {
+        if !is_stored {
             break;
         }
     }

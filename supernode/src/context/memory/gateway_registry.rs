@@ -1,7 +1,6 @@
 //! The last heartbeat of every gateway, in the memory of each supernode.
 //!
-//! Invariant: a new leader keeps only the gateways that broadcast their heartbeats. Those also announce their shutdown
-//! to every supernode. Older gateways may have deregistered with another leader meanwhile.
+//! A new leader keeps the gateways that it knows, because they announce their shutdown to every supernode.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -55,7 +54,6 @@ impl GatewayRegistry {
                 return Err(busy("too many gateways are registered"));
             }
         }
-        heartbeat.is_broadcast |= heartbeats.get(&heartbeat.name).is_some_and(|(_, last)| last.is_broadcast);
         let addresses = heartbeat.unreachable.drain(..).filter(|address| address.len() <= ADDRESS_BYTES_MAX);
         heartbeat.unreachable = addresses.take(UNREACHABLE_MAX).collect();
         heartbeats.insert(heartbeat.name.clone(), (now, heartbeat));
@@ -99,7 +97,6 @@ impl GatewayRegistry {
         if state.epoch < epoch {
             state.epoch = epoch;
             state.since = now;
-            state.heartbeats.retain(|_, (_, heartbeat)| heartbeat.is_broadcast);
         }
         state.heartbeats.retain(|_, (at, _)| now.since(*at) < FORGOTTEN_AFTER);
         state
@@ -150,21 +147,20 @@ mod tests {
     }
 
     #[test]
-    fn new_leader_keeps_a_gateway_that_broadcasts_until_it_stops() {
+    fn new_leader_keeps_a_gateway_until_it_stops() {
         let registry = GatewayRegistry::default();
-        let broadcast = |name| HeartbeatRequest { is_broadcast: true, ..heartbeat(name) };
-        registry.record(None, at(0), broadcast("cut")).unwrap();
-        registry.record(None, at(0), broadcast("stopped")).unwrap();
+        registry.record(None, at(0), heartbeat("cut")).unwrap();
+        registry.record(None, at(0), heartbeat("stopped")).unwrap();
         registry.record(Some(EPOCH), at(1), heartbeat("cut")).unwrap();
-        registry.record(None, at(2), HeartbeatRequest { stopping: true, ..broadcast("stopped") }).unwrap();
+        registry.record(None, at(2), HeartbeatRequest { stopping: true, ..heartbeat("stopped") }).unwrap();
         let kept = registry.list(Epoch::new(2), at(10));
         assert_eq!((kept.len(), kept[0].name.as_str(), kept[0].live), (1, "cut", false));
     }
 
     #[test]
-    fn new_leader_forgets_other_gateways_and_waits_for_heartbeats() {
+    fn new_leader_without_a_live_gateway_waits_for_heartbeats() {
         let registry = GatewayRegistry::default();
-        registry.record(Some(EPOCH), at(10), heartbeat("a")).unwrap();
+        registry.record(Some(EPOCH), at(0), heartbeat("a")).unwrap();
         assert_eq!(registry.locate(Epoch::new(2), at(11)).unwrap_err().kind, Kind::Busy);
         assert_eq!(registry.locate(Epoch::new(2), at(16)).unwrap(), None);
     }

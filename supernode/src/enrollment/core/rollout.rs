@@ -49,7 +49,7 @@ pub(crate) fn notices(machine: &MachineSettings, settings: &[Setting]) -> Vec<Se
     }
     match machine.progress() {
         Progress::Unspecified if !settings.is_empty() => {
-            notices.push(notice("it has not reported its settings; release 0.3.0 ignores `dbfs config`"));
+            notices.push(notice("it has not reported its settings yet"));
         }
         Progress::Waiting => notices.push(notice("it waits for its turn to apply the changed settings")),
         Progress::Restarting => notices.push(notice("it is restarting its servers with the changed settings")),
