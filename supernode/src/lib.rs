@@ -71,7 +71,7 @@ mod fuzz;
 pub use config::Config;
 pub use context::names_group::NamesMachine;
 pub use machine::names_machine;
-pub use model::schema::add_past_imports;
+pub use model::upgrade::migrations::add_past_imports;
 pub use run::{open_stopped, run};
 pub use server::seams::Seams;
 pub use service::process::Error;

@@ -8,7 +8,7 @@ use proto::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, release};
 
 use crate::context::call::Call;
 use crate::context::convert;
-use crate::model::levels;
+use crate::model::upgrade::old_levels;
 
 pub(super) async fn handle(call: Call, request: wire::HelloRequest) -> Result<wire::HelloReply, RpcError> {
     if let Some(old) = release::of_old_client(&request.agent) {
@@ -36,7 +36,7 @@ pub(super) async fn handle(call: Call, request: wire::HelloRequest) -> Result<wi
         names_group_id: status.cluster_id.bytes().to_vec().into(),
         names_time_millis: call.context.group.time().settled.as_millis(),
         supernodes: convert::supernodes(&status),
-        takes_batches: call.context.group.level() >= levels::INLINE_FILES,
+        takes_batches: call.context.group.level() >= old_levels::INLINE_FILES,
         feature_level: call.context.group.level().get(),
         inline_file_bytes_max: call.context.inline_file_bytes_max().get(),
         chunk_bytes_min: Some(call.context.config.limits.chunk_bytes_min.get()),

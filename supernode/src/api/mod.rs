@@ -182,9 +182,9 @@ calls! { Names for NamesService {
     set_quota(wire::SetQuotaRequest) -> wire::User = "SetQuota" set_quota in clients, retry replayed;
     logout(wire::LogoutRequest) -> wire::User = "Logout" logout in clients, retry replayed;
     list_buckets(wire::ListBucketsRequest) -> wire::ListBucketsReply
-            = "ListBuckets" buckets::compat::api::list in clients;
+            = "ListBuckets" buckets::api::compat::list in clients;
     set_bucket(wire::SetBucketRequest) -> wire::Bucket
-            = "SetBucket" buckets::compat::api::set_copies in clients, retry replayed;
+            = "SetBucket" buckets::api::compat::set_copies in clients, retry replayed;
     retire_cluster(wire::RetireClusterRequest) -> wire::RetireClusterReply
             = "RetireCluster" retire_cluster in clients, retry replayed;
     set_repair(wire::SetRepairRequest) -> wire::SetRepairReply = "SetRepair" set_repair in clients, retry recorded;
@@ -237,7 +237,7 @@ calls! { Registry for RegistryService {
 calls! {
     Access for AccessService {
         create_bucket(sharing::CreateBucketRequest) -> wire::Bucket
-            = "CreateBucket" buckets::compat::api::create in changes, retry replayed;
+            = "CreateBucket" buckets::api::compat::create in changes, retry replayed;
         delete_bucket(sharing::DeleteBucketRequest) -> sharing::Changed
             = "DeleteBucket" buckets::api::delete::handle in changes;
         remove_user(sharing::RemoveUserRequest) -> sharing::Changed

@@ -162,7 +162,7 @@ fn denied_logins_with_invented_names_count_as_one_user() {
 
 #[test]
 fn earlier_level_evicts_the_oldest_records_and_its_log_is_indexed_after_the_upgrade() {
-    let mut group = TestGroup::at_level(levels::SETTINGS);
+    let mut group = TestGroup::at_level(levels::PREVIOUS_LEVEL);
     append_many(&mut group, "ada", "delete", 1);
     append_many(&mut group, "bob", "delete", 200);
     trim_to_limit(&mut group);

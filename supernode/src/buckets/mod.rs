@@ -6,7 +6,6 @@ pub(crate) mod audit;
 
 pub(crate) mod api;
 pub(crate) mod apply;
-pub(crate) mod compat;
 
 #[cfg(test)]
 pub(crate) mod tests;

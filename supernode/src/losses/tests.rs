@@ -15,8 +15,8 @@ use proto::objects::v1::{CompleteMultipart, CopyFile, Description, VersioningSta
 use super::api::list::list_recorded;
 use crate::machine::fixture::{ALPHA, TestGroup};
 use crate::model::counter::{LOCATIONS_IN_DOUBT, LOSS_CHANGES};
-use crate::model::levels;
 use crate::model::names::entry;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::{loss, loss_check};
 use crate::objects::tests::objects::change;
 
@@ -241,9 +241,9 @@ fn finding_about_a_former_location_is_ignored() {
 
 #[test]
 fn upgrade_and_retirement_begin_checks_that_an_earlier_round_cannot_end() {
-    let mut group = TestGroup::at_level(levels::TRASH_RULES);
+    let mut group = TestGroup::at_level(old_levels::TRASH_RULES);
     group.put("ada", "/ada/file");
-    group.migrate(levels::LOST_CONTENT);
+    group.migrate(old_levels::LOST_CONTENT);
     let rounds =
         |group: &TestGroup| Vec::from_iter(loss_check::running(&group.tables).unwrap().iter().map(|it| it.round));
     assert_eq!(rounds(&group), [0]);

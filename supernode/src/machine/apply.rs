@@ -44,6 +44,7 @@ use crate::model::delegations::commands::{OnConflict, watch};
 use crate::model::delegations::terms;
 use crate::model::error::ApplyError;
 use crate::model::trash::expire_trash;
+use crate::model::upgrade::bucket_commands;
 use crate::model::{command_cache, counter, levels, requests};
 use crate::replication::apply::{change_replication, lease_copies, plan_copies};
 use crate::trash::apply::{empty_trash, restore_trash};
@@ -138,7 +139,7 @@ fn dispatch(at: ApplyContext<'_>, body: Command) -> Result<Reply, ApplyError> {
         Command::SetUserEnabled(command) => Reply::Done(set_user_enabled::apply(at, &command)?),
         Command::SetQuota(command) => Reply::Done(set_quota::apply(at, &command)?),
         Command::Logout(command) => Reply::Done(logout::apply(at, &command)?),
-        Command::SetBucket(command) => Reply::Done(buckets::compat::apply::set_copies(at, &command)?),
+        Command::SetBucket(command) => Reply::Done(bucket_commands::set_copies(at, &command)?),
         Command::ConfigureBucket(command) => Reply::Done(buckets::apply::configure::apply(at, &command)?),
         Command::OpenUpload(command) => Reply::Upload(open_upload::apply(at, command)?),
         Command::AbortUpload(command) => Reply::Upload(abort_upload::apply(at, &command)?),

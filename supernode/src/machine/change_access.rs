@@ -10,14 +10,15 @@ use crate::model::access::revoke_keys;
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
 use crate::model::fields;
+use crate::model::upgrade::bucket_commands;
 use crate::{buckets, sso, stores};
 
 pub(super) fn apply(at: ApplyContext<'_>, command: &log::ChangeAccess) -> Result<log::AccessChanged, ApplyError> {
     let caller = fields::caller(at, command.caller)?;
     let mut reply = log::AccessChanged { changed: true, key_id: None };
     match command.change.as_ref().ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "the command has no change"))? {
-        Change::CreateBucket(bucket) => buckets::compat::apply::create(at, caller, bucket, command.wall_millis)?,
-        Change::UpdateBucket(bucket) => buckets::compat::apply::update(at, caller, bucket)?,
+        Change::CreateBucket(bucket) => bucket_commands::create(at, caller, bucket, command.wall_millis)?,
+        Change::UpdateBucket(bucket) => bucket_commands::update(at, caller, bucket)?,
         Change::DeleteBucket(name) => buckets::apply::delete::apply(at, caller, name)?,
         Change::RemoveUser(name) => remove_user::apply(at, caller, name)?,
         Change::RelinkUser(user) => reply.changed = sso::relink::apply(at, caller, user)?,

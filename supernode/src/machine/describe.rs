@@ -18,7 +18,6 @@ use proto::rights::Rights;
 use proto::tier::v1::change::Change as TierChange;
 
 use crate::buckets::audit::details;
-use crate::buckets::compat::config as compat;
 use crate::core::key_id::AccessKeyId;
 use crate::core::user_name::Identity;
 use crate::model::access::{access_key, key_details};
@@ -27,8 +26,9 @@ use crate::model::audit::audit_record::{
     add_caller, bucket_event, event, key_id, limit, store, upload_event, user_name,
 };
 use crate::model::error::ApplyError;
-use crate::model::levels;
 use crate::model::trash::trash_item;
+use crate::model::upgrade::bucket_commands;
+use crate::model::upgrade::old_levels;
 use crate::{enrollment, mounts, webhooks};
 
 /// Builds the record of `command` before it is applied. Returns `None` if the command is not audited.
@@ -37,7 +37,7 @@ pub(crate) fn describe(
     source: Option<Source>,
     command: &Command,
 ) -> rusqlite::Result<Option<Record>> {
-    if level_of_tables(at.tables)? < levels::AUDIT_LOG {
+    if level_of_tables(at.tables)? < old_levels::AUDIT_LOG {
         return Ok(None);
     }
     let account =
@@ -51,7 +51,7 @@ pub(crate) fn describe(
         Command::SetUserEnabled(it) => (it.caller, account("user.disable", it.user_id, "")?),
         Command::SetQuota(it) => (it.caller, account("user.quota", it.user_id, &quota(it.quota_bytes))?),
         Command::Logout(it) => (it.caller, account("logout", it.user_id, it.login_id.map_or("all logins", |_| ""))?),
-        Command::SetBucket(it) => (it.caller, bucket_change(&it.name, &compat::of_copies(it))),
+        Command::SetBucket(it) => (it.caller, bucket_change(&it.name, &bucket_commands::of_copies(it))),
         Command::RetireCluster(it) => (it.caller, event("cluster.retire", "", &format!("cluster:{}", it.name), "")),
         Command::ChangeAccess(it) => (it.caller, describe_access(at, it)?),
         Command::ChangeReplication(it) => (it.caller, it.change.as_ref().map(describe_replication).unwrap_or_default()),
@@ -175,8 +175,10 @@ fn describe_change(change: &Change) -> Record {
     let of_group = |action, name: &str, detail: &str| event(action, "", &format!("group:{name}"), detail);
     let rights = |bits| Rights::from_known_bits(bits).to_string();
     match change {
-        Change::CreateBucket(it) => bucket_event("bucket.create", &it.name, &details(&compat::of_create(it)).concat()),
-        Change::UpdateBucket(it) => bucket_change(&it.name, &compat::of_update(it)),
+        Change::CreateBucket(it) => {
+            bucket_event("bucket.create", &it.name, &details(&bucket_commands::of_create(it)).concat())
+        }
+        Change::UpdateBucket(it) => bucket_change(&it.name, &bucket_commands::of_update(it)),
         Change::DeleteBucket(name) => bucket_event("bucket.delete", name, ""),
         Change::CreateStore(it) => {
             let layout = format!("shards={} replicas={}", it.shards, it.replicas);
@@ -234,7 +236,7 @@ fn describe_change(change: &Change) -> Record {
 fn describe_replication(change: &ReplicationChange) -> Record {
     let of_cluster = |action, name: &str, detail| event(action, "", &format!("cluster:{name}"), detail);
     match change {
-        ReplicationChange::Policy(it) => bucket_change(&it.bucket, &compat::of_cluster_policy(it)),
+        ReplicationChange::Policy(it) => bucket_change(&it.bucket, &bucket_commands::of_cluster_policy(it)),
         ReplicationChange::Drain(name) => of_cluster("cluster.drain", name, ""),
         ReplicationChange::CancelDrain(name) => of_cluster("cluster.drain", name, "cancel"),
         ReplicationChange::RetireDrained(name) => of_cluster("cluster.retire", name, "drained"),
@@ -259,7 +261,7 @@ fn describe_tiers(command: &log::ChangeTiers) -> Record {
         Some(TierChange::TakeOver(it)) => {
             event("tier.take-over", "", &format!("tier:{}", it.name), if it.force { "forced" } else { "" })
         }
-        Some(TierChange::Policy(it)) => bucket_change(&it.bucket, &compat::of_tier_policy(it)),
+        Some(TierChange::Policy(it)) => bucket_change(&it.bucket, &bucket_commands::of_tier_policy(it)),
     }
 }
 

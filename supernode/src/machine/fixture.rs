@@ -20,8 +20,10 @@ use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::access::user;
 use crate::model::apply_context::{ApplyContext, decode_refusal};
+use crate::model::levels;
+use crate::model::upgrade::migrations;
+use crate::model::upgrade::old_levels;
 use crate::model::uploads::session;
-use crate::model::{levels, schema};
 
 /// The trash retention in tests.
 pub(crate) const KEEP_MILLIS: u64 = 10_000;
@@ -44,7 +46,7 @@ impl TestGroup {
 
     pub(crate) fn at_level(level: FeatureLevel) -> Self {
         let tables = consensus::open_in_memory().unwrap();
-        schema::create_at(&tables, level).unwrap();
+        migrations::create_at(&tables, level).unwrap();
         let mut bench = Self { tables, now: 1_000, keys: 0 };
         bench.run(Command::CreateUser(user_command("root", true, true, None))).unwrap();
         let root = bench.caller("root");
@@ -56,7 +58,7 @@ impl TestGroup {
     }
 
     pub(crate) fn migrate(&mut self, to: FeatureLevel) {
-        schema::raise_level(&self.tables, level_of_tables(&self.tables).unwrap(), to).unwrap();
+        migrations::raise_level(&self.tables, level_of_tables(&self.tables).unwrap(), to).unwrap();
     }
 
     pub(crate) fn apply(&mut self, command: log::Command) -> log::Reply {
@@ -394,7 +396,7 @@ impl TestGroup {
         let below = self.number("SELECT sum(files_below) FROM directories WHERE parent_id IN (0, 1)");
         assert_eq!(below, named, "files below buckets and below directories in the trash");
         self.check_rows();
-        if level_of_tables(&self.tables).unwrap() >= levels::TRASH_RULES {
+        if level_of_tables(&self.tables).unwrap() >= old_levels::TRASH_RULES {
             let wrong = "bucket_usage u WHERE
                 history_bytes != (SELECT coalesce(sum(size_bytes - coalesce(shared_bytes, 0)), 0)
                                   FROM history h JOIN versions USING (version_id) LEFT JOIN shared USING (version_id)
@@ -404,16 +406,16 @@ impl TestGroup {
                                   WHERE m.bucket_id = u.bucket_id)";
             assert_eq!(self.count(wrong), 0, "the breakdown of the usage is inconsistent");
         }
-        if level_of_tables(&self.tables).unwrap() >= levels::MOUNTS {
+        if level_of_tables(&self.tables).unwrap() >= old_levels::MOUNTS {
             crate::mounts::tests::check_tables(self);
         }
-        if level_of_tables(&self.tables).unwrap() >= levels::SNAPSHOTS {
+        if level_of_tables(&self.tables).unwrap() >= old_levels::SNAPSHOTS {
             crate::snapshots::tests::check_tables(self);
         }
-        if level_of_tables(&self.tables).unwrap() >= levels::SPACE_RULES {
+        if level_of_tables(&self.tables).unwrap() >= old_levels::SPACE_RULES {
             self.check_edited_versions();
         }
-        if level_of_tables(&self.tables).unwrap() >= levels::BROWSING {
+        if level_of_tables(&self.tables).unwrap() >= old_levels::BROWSING {
             let wrong = "directories d LEFT JOIN marker_totals USING (directory_id) WHERE coalesce(markers, 0) !=
                 (SELECT coalesce(sum(markers), 0) FROM directories JOIN marker_totals USING (directory_id)
                  WHERE parent_id = d.directory_id)
@@ -441,7 +443,7 @@ impl TestGroup {
 
     /// Creates views of the tables of level `OBJECTS`. Below that level, the views are empty.
     fn create_object_views(&self) {
-        let has_tables = level_of_tables(&self.tables).unwrap() >= levels::OBJECTS;
+        let has_tables = level_of_tables(&self.tables).unwrap() >= old_levels::OBJECTS;
         for (view, column, query) in [
             ("retained", "id", "SELECT version_id FROM retained_versions"),
             ("composed", "id", "SELECT version_id FROM extents"),
@@ -460,16 +462,16 @@ impl TestGroup {
             ),
         ] {
             let mut query = if has_tables { query } else { "SELECT 0 WHERE false" }.to_owned();
-            if view == "shared" && level_of_tables(&self.tables).unwrap() < levels::SPACE_RULES {
+            if view == "shared" && level_of_tables(&self.tables).unwrap() < old_levels::SPACE_RULES {
                 "SELECT 0, 0 WHERE false".clone_into(&mut query);
             }
-            if view == "unnamed" && level_of_tables(&self.tables).unwrap() >= levels::SNAPSHOTS {
+            if view == "unnamed" && level_of_tables(&self.tables).unwrap() >= old_levels::SNAPSHOTS {
                 query += " UNION ALL SELECT version_id FROM held_versions";
             }
-            if view == "blobs" && level_of_tables(&self.tables).unwrap() >= levels::SAFEGUARDS {
+            if view == "blobs" && level_of_tables(&self.tables).unwrap() >= old_levels::SAFEGUARDS {
                 query += " UNION ALL SELECT version_id FROM patch_bases";
             }
-            if view == "blobs" && level_of_tables(&self.tables).unwrap() >= levels::APPENDED_BLOBS {
+            if view == "blobs" && level_of_tables(&self.tables).unwrap() >= old_levels::APPENDED_BLOBS {
                 query += " UNION ALL SELECT version_id FROM patch_blobs";
             }
             // A change of the schema invalidates every prepared statement, so a view that is up to date stays.

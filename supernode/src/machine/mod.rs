@@ -31,9 +31,10 @@ use proto::names_log::v1 as log;
 use rusqlite::Transaction;
 
 use crate::context::names_group::NamesMachine;
-use crate::model::access::review_shares;
 use crate::model::apply_context::ApplyContext;
 use crate::model::backups::recovery;
+use crate::model::upgrade::migrations;
+use crate::model::upgrade::old_levels;
 use crate::model::{levels, schema};
 
 impl Machine for NamesMachine {
@@ -41,7 +42,7 @@ impl Machine for NamesMachine {
     type Reply = log::Reply;
 
     const FLOOR: FeatureLevel = levels::PREVIOUS_LEVEL;
-    const HISTORY_LEVEL: Option<FeatureLevel> = Some(levels::SAFEGUARDS);
+    const HISTORY_LEVEL: Option<FeatureLevel> = Some(old_levels::SAFEGUARDS);
 
     fn level(&self) -> FeatureLevel {
         levels::LATEST
@@ -67,8 +68,7 @@ impl Machine for NamesMachine {
     }
 
     fn migrate(&self, tx: &Transaction<'_>, to: FeatureLevel) -> rusqlite::Result<()> {
-        schema::migrate(tx, to)?;
-        if to == levels::SHARE_TARGETS { review_shares::migrate(tx) } else { Ok(()) }
+        migrations::migrate(tx, to)
     }
 
     fn start_timeline(&self, tx: &Transaction<'_>, at: &RebuildContext) -> rusqlite::Result<()> {

@@ -116,7 +116,7 @@ fn of_entry(at: ApplyContext<'_>, claimed: Option<log::Caller>, path: &str) -> B
 }
 
 fn of_bucket(at: ApplyContext<'_>, claimed: Option<log::Caller>, name: &str) -> Built {
-    Ok(Some(encode(&buckets::compat::api::describe(at.tables, caller(at, claimed)?, name)?)))
+    Ok(Some(encode(&buckets::api::compat::describe(at.tables, caller(at, claimed)?, name)?)))
 }
 
 fn of_registration(at: ApplyContext<'_>, command: &log::ChangeMounts, request: &RegisterRequest) -> Built {

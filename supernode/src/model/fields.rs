@@ -16,8 +16,8 @@ use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::clusters::cluster::{Cluster, by_id};
 use crate::model::error::ApplyError;
-use crate::model::levels;
 use crate::model::names::subtree_totals::PATH_DEPTH_MAX;
+use crate::model::upgrade::old_levels;
 
 /// The user who made a command ([`user::caller`]), in the form that the permission check takes.
 pub(crate) fn caller(at: ApplyContext<'_>, claimed: Option<log::Caller>) -> Result<Caller, ApplyError> {
@@ -85,5 +85,5 @@ pub(crate) fn path_in(bucket: &Bucket, below: &str) -> Result<RemotePath, Refusa
 }
 
 pub(crate) fn metadata_limits(at: ApplyContext<'_>) -> rusqlite::Result<Limits> {
-    Ok(if level_of_tables(at.tables)? >= levels::SAFEGUARDS { Limits::Size } else { Limits::CountAndSize })
+    Ok(if level_of_tables(at.tables)? >= old_levels::SAFEGUARDS { Limits::Size } else { Limits::CountAndSize })
 }

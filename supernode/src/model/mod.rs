@@ -1,17 +1,16 @@
 //! The model: the rows, tables and rules that features share.
 //!
-//! **Owns**: the schema and its migrations, the queries of shared tables, and the feature levels. `write/` has the only
-//! way to change a name.
+//! **Owns**: the schema, the queries of shared tables, and the feature levels. `write/` has the only way to change a
+//! name, and `upgrade/` has what only old logs and tables need.
 //!
 //! **Never knows**: a feature, a request, or the state in a supernode's memory.
 //!
-//! Invariant (P12): a function here follows the feature level of its tables, so features test no level. Only a
-//! function that is always behind a gate may assume that its tables exist (`levels.rs`).
+//! Invariant (P12): a function here follows the feature level of its tables, so features test no level. It may assume
+//! the tables of the previous release only if no command of an older level, and no migration, calls it (`levels.rs`).
 //!
 //! Read `schema/` first, then `names/tree.rs`, `versions/version.rs` and `write/`.
 
 pub(crate) mod access;
-mod added;
 pub(crate) mod apply_context;
 pub(crate) mod audit;
 pub(crate) mod backups;
@@ -34,6 +33,7 @@ pub(crate) mod search;
 pub(crate) mod snapshots;
 pub(crate) mod totals;
 pub(crate) mod trash;
+pub(crate) mod upgrade;
 pub(crate) mod uploads;
 pub(crate) mod versions;
 pub(crate) mod webhooks;

@@ -20,8 +20,9 @@ use crate::model::clusters::backlog::{self, Position, TaskKind};
 use crate::model::clusters::cluster::{self, ClusterNumber};
 use crate::model::clusters::reconcile::{Reconciler, StoredFile};
 use crate::model::clusters::{condition, location, scan};
+use crate::model::counter;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version;
-use crate::model::{counter, levels};
 use crate::objects::tests::objects::change;
 use crate::uploads::read::stranded;
 
@@ -279,12 +280,12 @@ fn inline_file_of_a_sync_bucket_stays_inline_until_both_clusters_have_it() {
 
 #[test]
 fn files_of_an_earlier_level_are_drained_before_the_cluster_can_retire() {
-    let mut world = World::new(TestGroup::at_level(levels::SHARING), 2);
+    let mut world = World::new(TestGroup::at_level(old_levels::SHARING), 2);
     for name in 0..5 {
         let upload = world.upload(0, &format!("/ada/{name}")).unwrap();
         world.publish(&upload);
     }
-    world.group.migrate(levels::REPLICATION);
+    world.group.migrate(old_levels::REPLICATION);
     assert_eq!([0, 3, 2].map(|clusters| world.set_policy(clusters, false)), ["E_CLUSTERS", "E_CLUSTERS", "ok"]);
     assert_eq!(world.change(Change::Drain("alpha".into())), "E_NOT_ENOUGH_CLUSTERS");
     world.set_policy(1, false);

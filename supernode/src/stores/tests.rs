@@ -12,7 +12,8 @@ use crate::machine::fixture::{ALPHA, TestGroup};
 use crate::model::audit::audit_log;
 use crate::model::buckets::kv_store;
 use crate::model::clusters::cluster::ClusterNumber;
-use crate::model::{counter, levels};
+use crate::model::counter;
+use crate::model::upgrade::old_levels;
 
 const BETA: [u8; 16] = [0xb2; 16];
 
@@ -72,7 +73,7 @@ fn invalid_stores_change_nothing() {
 
 #[test]
 fn drop_without_an_undo_window_keeps_a_tombstone_until_its_cluster_confirms() {
-    let mut group = TestGroup::at_level(levels::ERASURE);
+    let mut group = TestGroup::at_level(old_levels::ERASURE);
     create(&mut group, store("db", 7));
     group.register("beta", BETA).unwrap();
     group.grant("ada", "/db", "bob", Rights::ALL);

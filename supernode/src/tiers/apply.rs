@@ -9,7 +9,6 @@ use proto::tier::v1::change::Change;
 use rusqlite::Connection;
 use service::row::Encoded;
 
-use crate::buckets::compat::apply::validate_tier_policy;
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
@@ -19,6 +18,7 @@ use crate::model::buckets::update::Update;
 use crate::model::counter::{TIER_ADDED, TIER_POLICY, TIER_VERIFY};
 use crate::model::error::ApplyError;
 use crate::model::fields::caller;
+use crate::model::upgrade::bucket_commands::validate_tier_policy;
 
 const TIERS_MAX: usize = 16;
 

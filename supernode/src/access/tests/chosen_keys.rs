@@ -9,7 +9,7 @@ use crate::core::key_id::AccessKeyId;
 use crate::machine::fixture::TestGroup;
 use crate::model::access::{key_details, key_use};
 use crate::model::audit::audit_log;
-use crate::model::levels;
+use crate::model::upgrade::old_levels;
 
 pub(crate) fn chosen(number: u64) -> log::CreateKey {
     log::CreateKey {
@@ -78,10 +78,11 @@ pub(crate) fn login(wall_millis: u64, denied: bool) -> log::command::Body {
 
 #[test]
 fn last_use_is_the_latest_successful_login() {
-    let (mut group, id) = (TestGroup::at_level(levels::CHOSEN_KEYS), AccessKeyId::of_login(chosen(1).key_id).unwrap());
+    let (mut group, id) =
+        (TestGroup::at_level(old_levels::CHOSEN_KEYS), AccessKeyId::of_login(chosen(1).key_id).unwrap());
     group.change("root", Change::CreateKey(chosen(1)));
     group.run(login(50, false)).unwrap();
-    group.migrate(levels::KEY_USE);
+    group.migrate(old_levels::KEY_USE);
     let times = [(40, true), (20, false), (10, false), (30, false)].map(|(millis, denied)| {
         group.run(login(millis, denied)).unwrap();
         key_use::last_wall_millis(&group.tables, id).unwrap()

@@ -420,7 +420,7 @@ fn only_an_existing_entry_in_a_bucket_can_be_shared() {
     let mut group = shared(false);
     assert_eq!(group.share("ada", "/ada/none", "bob", EDITOR), "E_NOT_FOUND");
     assert_eq!(group.share("ada", "/ada", "bob", EDITOR), "E_BUCKET");
-    let mut old = TestGroup::at_level(levels::SETTINGS);
+    let mut old = TestGroup::at_level(levels::PREVIOUS_LEVEL);
     old.put("ada", PAY);
     assert_eq!(old.share("ada", HR, "bob", EDITOR), "E_FEATURE_LEVEL");
 }

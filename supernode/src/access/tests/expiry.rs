@@ -73,7 +73,7 @@ fn upload_is_not_published_after_its_key_has_expired_by_the_wall_clock() {
 
 #[test]
 fn credentials_of_the_previous_release_keep_the_time_that_they_have_left() {
-    let mut group = TestGroup::at_level(levels::SETTINGS);
+    let mut group = TestGroup::at_level(levels::PREVIOUS_LEVEL);
     group.now = 500_000;
     let mut group = with_credentials(group);
     let download = Change::CountDownload(id(2));

@@ -2,7 +2,6 @@
 //! it (P9).
 
 use common::time::ClusterTime;
-use consensus::Machine;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
@@ -13,7 +12,6 @@ use proto::rights::Rights;
 
 use super::shares::{create, id, link};
 use crate::access::read;
-use crate::context::names_group::NamesMachine;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup, WINDOW_MILLIS};
 use crate::model::access::review_shares::{self, Cause};
 use crate::model::access::share;
@@ -22,6 +20,7 @@ use crate::model::audit::audit_log;
 use crate::model::buckets::update::Update;
 use crate::model::buckets::{bucket, settings};
 use crate::model::levels;
+use crate::model::upgrade::old_levels;
 
 const FILE: u64 = 1;
 const FOLDER: u64 = 2;
@@ -164,7 +163,7 @@ fn links_grants_and_administrators_keys_end_with_their_bucket() {
 #[test]
 fn owners_key_for_a_deleted_bucket_does_not_open_the_next_one() {
     // Below the level, a deletion leaves the key.
-    for (level, keys_left) in [(levels::BUCKET_KEYS, 1), (levels::POSIX_ACCESS, 2)] {
+    for (level, keys_left) in [(levels::BUCKET_KEYS, 1), (old_levels::POSIX_ACCESS, 2)] {
         let mut group = TestGroup::at_level(level);
         let limited = group.create_key("ada", "/ada", Rights::ALL).unwrap();
         let unlimited = group.create_key("ada", "/", Rights::ALL).unwrap();
@@ -280,7 +279,7 @@ fn bucket_rules_apply_to_new_and_existing_links() {
 
 #[test]
 fn migration_binds_meaningful_links_and_deletes_the_others() {
-    let mut group = TestGroup::at_level(levels::BUCKET_CONFIG);
+    let mut group = TestGroup::at_level(old_levels::BUCKET_CONFIG);
     ok(group.grant("ada", "/ada", "bob", Rights::READ));
     for path in ["/ada/kept/f", "/ada/kept/g", "/ada/deleted", "/ada/replaced/f"] {
         group.put("ada", path);
@@ -307,10 +306,7 @@ fn migration_binds_meaningful_links_and_deletes_the_others() {
     ok(group.change("root", Change::DeleteBucket("bob".into())));
     assert_eq!(stored(&group).len(), 7);
 
-    let migration = group.tables.transaction().unwrap();
-    NamesMachine.migrate(&migration, levels::SHARE_TARGETS).unwrap();
-    consensus::set_level_of_tables(&migration, levels::SHARE_TARGETS).unwrap();
-    migration.commit().unwrap();
+    group.migrate(old_levels::SHARE_TARGETS);
     assert_eq!(stored(&group), [1, 2, 3]);
     ok(group.delete("ada", "/ada/kept/g", false));
     set_rules(&mut group, |it| it.link_millis_max = Some(1000));

@@ -14,8 +14,8 @@ use crate::machine::fixture::TestGroup;
 use crate::model::access::{rules, share};
 use crate::model::audit::audit_log;
 use crate::model::buckets::bucket;
-use crate::model::levels;
 use crate::model::names::slot::Slot;
+use crate::model::upgrade::old_levels;
 
 const FILE: &str = "/ada/d/doc";
 
@@ -180,7 +180,7 @@ fn audit_log_shows_each_change_of_the_link_once() {
 
 #[test]
 fn save_ends_the_link_at_earlier_levels() {
-    let mut group = prepare(TestGroup::at_level(levels::LINK_PASSWORDS), false);
+    let mut group = prepare(TestGroup::at_level(old_levels::LINK_PASSWORDS), false);
     run(&mut group, "mv doc doc~; put doc");
     assert!(share::by_login(&group.tables, id(1)).unwrap().is_none());
 }

@@ -9,7 +9,7 @@ use proto::rights::{self, Rights};
 use crate::access::read;
 use crate::machine::fixture::{TestGroup, WINDOW_MILLIS};
 use crate::model::access::grant;
-use crate::model::levels;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::resolve::{resolve, resolve_moved};
 
 #[test]
@@ -128,10 +128,10 @@ fn grant_listings_show_managed_and_held_grants_once() {
 
 #[test]
 fn grant_on_a_file_covers_only_that_file() {
-    let mut group = TestGroup::at_level(levels::PUBLIC_READ);
+    let mut group = TestGroup::at_level(old_levels::PUBLIC_READ);
     group.put("ada", "/ada/d/file");
     assert_eq!(group.grant("ada", "/ada/d/file", "bob", Rights::WRITE), "E_PATH");
-    group.migrate(levels::FILE_GRANTS);
+    group.migrate(old_levels::FILE_GRANTS);
     assert_eq!(group.grant("ada", "/ada/d/file", "bob", Rights::WRITE), "ok");
     let codes = ["/ada/d/file", "/ada/d/file2", "/ada/d/file/x"].map(|path| group.try_put("bob", path, 1));
     assert_eq!(codes, ["ok", "E_NOT_FOUND", "E_NOT_A_DIRECTORY"]);

@@ -1,4 +1,4 @@
-//! Handles the older RPCs. That for tier policies is in `tiers/api.rs`.
+//! The RPCs that `ListBucketConfigs` and `ConfigureBucket` supersede, and that release 0.4.0 still sends.
 
 use proto::access::v1 as access;
 use proto::error::RpcError;

@@ -8,13 +8,13 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use rusqlite::Connection;
 
-use crate::buckets::apply::configure::validate;
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::core::refusal::Refusal;
 use crate::erasure::admission;
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::config;
+use crate::model::buckets::validate::validate;
 
 pub(crate) async fn handle(
     call: Call,

@@ -8,6 +8,7 @@ use proto::rights::{self, Rights};
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup, user_command};
 use crate::model::levels;
 use crate::model::names::entry::stat;
+use crate::model::upgrade::old_levels;
 
 fn create(name: &str, quota_bytes: Option<u64>) -> Change {
     Change::CreateBucket(log::CreateBucket { name: name.into(), owner: String::new(), quota_bytes })
@@ -23,7 +24,7 @@ fn delete(name: &str) -> Change {
 
 #[test]
 fn a_bucket_quota_counts_all_writers_and_strict_trash() {
-    let mut group = TestGroup::at_level(levels::BUCKET_CONFIG);
+    let mut group = TestGroup::at_level(old_levels::BUCKET_CONFIG);
     assert_eq!(group.change("ada", create("lab", Some(150))), "ok");
     group.migrate(levels::LATEST);
     group.grant("ada", "/lab", "bob", Rights::WRITE);
@@ -71,13 +72,13 @@ fn a_bucket_is_deleted_only_when_empty_and_its_successor_inherits_nothing() {
 
 #[test]
 fn a_transfer_moves_the_usage_of_a_migrated_bucket() {
-    let mut group = TestGroup::at_level(levels::TRASH_PARTS);
+    let mut group = TestGroup::at_level(old_levels::TRASH_PARTS);
     group.put("ada", "/ada/d/kept");
     group.put("ada", "/ada/e/deleted");
     group.delete("ada", "/ada/e", true);
     let open = [group.open("ada", "/ada/x"), group.open("root", "/ada/y")];
     assert_eq!(group.try_put("bob", "/ada/z", 1), "E_NOT_FOUND");
-    group.migrate(levels::SHARING);
+    group.migrate(old_levels::SHARING);
     assert_eq!(group.try_put("bob", "/ada/z", 1), "E_NOT_FOUND");
     assert_eq!(group.change("ada", transfer("ada", "bob")), "E_DENIED");
     assert_eq!(group.change("root", transfer("ada", "bob")), "ok");

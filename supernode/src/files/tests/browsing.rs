@@ -13,9 +13,9 @@ use crate::files::read::list::{Listing, Page};
 use crate::files::read::sorted::{Order, SORTED_ENTRIES_MAX, sorted};
 use crate::machine::fixture::{TestGroup, WINDOW_MILLIS};
 use crate::model::error::ApplyError;
-use crate::model::levels;
 use crate::model::names::entry::stat;
 use crate::model::names::walk::Budget;
+use crate::model::upgrade::old_levels;
 
 const BY_NAME: Order = Order { by: ListOrder::Name, descending: false };
 const BY_SIZE: Order = Order { by: ListOrder::Size, descending: false };
@@ -117,11 +117,11 @@ fn only_listed_entries_count_towards_the_limit_of_sorting() {
 
 #[test]
 fn markers_are_not_counted_even_if_they_are_older_than_the_level() {
-    let mut group = TestGroup::at_level(levels::PUBLIC_READ);
+    let mut group = TestGroup::at_level(old_levels::PUBLIC_READ);
     for (key, content) in [("a/", ""), ("a/b/", ""), ("a/b/f", "123"), ("a/c/", "4")] {
         group.put_key("ada", key, content.as_bytes()).unwrap();
     }
-    group.migrate(levels::BROWSING);
+    group.migrate(old_levels::BROWSING);
     group.put_key("ada", "a/b/new/", b"").unwrap();
     let files = |group: &TestGroup, path| details(group, group.as_caller("ada"), path).files.unwrap();
     assert_eq!(["/ada", "/ada/a", "/ada/a/b"].map(|path| files(&group, path)), [2, 2, 1]);

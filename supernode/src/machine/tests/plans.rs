@@ -15,6 +15,7 @@ use crate::model::access::user;
 use crate::model::backups::recovery;
 use crate::model::names::entry;
 use crate::model::search::index;
+use crate::model::upgrade::migrations;
 use crate::model::{levels, schema};
 
 /// Tables that may be scanned, such as those with one row per cluster, store, signing key or counter. The inverted
@@ -73,7 +74,7 @@ const MIGRATIONS: [&str; 3] = [
 #[test]
 fn no_statement_scans_an_unbounded_table() {
     let tables = Connection::open_in_memory().unwrap();
-    schema::create_at(&tables, levels::LATEST).unwrap();
+    migrations::create_at(&tables, levels::LATEST).unwrap();
     schema::create_machine_tables(&tables).unwrap();
     schema::create_imported_history(&tables).unwrap();
     schema::create_webhook_tables(&tables).unwrap();

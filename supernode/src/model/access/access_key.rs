@@ -11,7 +11,7 @@ use service::row::{self, Column, amount, sql, unreadable};
 
 use crate::core::key_id::AccessKeyId;
 use crate::model::access::key::Secret;
-use crate::model::levels;
+use crate::model::upgrade::old_levels;
 
 service::row! {
     #[derive(Clone, Debug)]
@@ -68,7 +68,7 @@ pub(crate) fn of_login(tables: &Connection, login: u64) -> rusqlite::Result<Opti
 pub(crate) fn of_user(tables: &Connection, user: UserId) -> rusqlite::Result<Vec<AccessKey>> {
     let query = "SELECT * FROM access_keys k WHERE user_id = ?1
         AND NOT EXISTS (SELECT 1 FROM shares s WHERE s.key_id = k.key_id) ORDER BY created_wall_millis, key_id";
-    if level_of_tables(tables)? >= levels::SHARE_LINKS {
+    if level_of_tables(tables)? >= old_levels::SHARE_LINKS {
         row::all(tables, query, [sql(user)])
     } else {
         of_user_with_shares(tables, user)
@@ -89,7 +89,7 @@ pub(crate) fn set_expiry(tables: &Connection, id: AccessKeyId, expires: ClusterT
     row::execute(tables, "UPDATE access_keys SET expires_millis = ?2 WHERE key_id = ?1", (sql(id), sql(expires)))
 }
 
-/// The keys for paths in the bucket `name`, without those of share links. Needs [`levels::SHARE_TARGETS`].
+/// The keys for paths in the bucket `name`, without those of share links. Needs [`old_levels::SHARE_TARGETS`].
 pub(crate) fn in_bucket(tables: &Connection, name: &str) -> rusqlite::Result<Vec<AccessKey>> {
     let query = "SELECT * FROM access_keys k WHERE path >= ?1 AND path < ?1 || '0' AND path || '/' >= ?1 || '/'
         AND NOT EXISTS (SELECT 1 FROM shares s WHERE s.key_id = k.key_id) ORDER BY path, key_id";

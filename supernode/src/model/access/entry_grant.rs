@@ -17,10 +17,10 @@ use crate::core::tense::{Series, Tense};
 use crate::core::visible::prefixes;
 use crate::model::access::grant::{Grant, end_of, prefix_of};
 use crate::model::access::{entry_period, group};
-use crate::model::added::AddedAt;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::snapshots::snapshot::View;
+use crate::model::upgrade::added::AddedAt;
 use crate::model::{command_cache, levels};
 
 const TABLES: AddedAt = AddedAt(levels::ENTRY_GRANTS);

@@ -13,9 +13,10 @@ use service::row::{self, sql};
 
 use crate::core::key_id::AccessKeyId;
 use crate::model::access::access_key::{self, AccessKey};
-use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
 use crate::model::levels;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
 const TABLES: AddedAt = AddedAt(levels::WALL_EXPIRY);
 const DATED_PER_COMMAND_MAX: u32 = 1000;
@@ -62,7 +63,7 @@ pub(crate) fn is_usable(at: ApplyContext<'_>, id: AccessKeyId, wall_millis: u64)
 /// An undated key counts as created with the group, which never shortens its lifetime.
 fn created(tables: &Connection, id: AccessKeyId) -> rusqlite::Result<ClusterTime> {
     let query = "SELECT created_millis FROM share_targets WHERE key_id = ?1 AND created_millis IS NOT NULL";
-    if let Some(of_link) = AddedAt(levels::SHARE_TARGETS).first(tables, query, [sql(id)])? {
+    if let Some(of_link) = AddedAt(old_levels::SHARE_TARGETS).first(tables, query, [sql(id)])? {
         return Ok(of_link);
     }
     Ok(TABLES.first(tables, "SELECT created_millis FROM key_ages WHERE key_id = ?1", [sql(id)])?.unwrap_or_default())

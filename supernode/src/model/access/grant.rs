@@ -11,8 +11,9 @@ use service::row::{self, TableRow, sql};
 
 use crate::core::visible::prefixes;
 use crate::model::access::group;
-use crate::model::added::AddedAt;
 use crate::model::levels;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
 /// If a path has at least this many grants, it is cheaper to look up each of the user's groups than to check each
 /// grant.
@@ -139,5 +140,5 @@ pub(crate) fn remove_below(tables: &Connection, prefix: &str) -> rusqlite::Resul
 
 /// Whether a grant to a user or group may name a file. A grant to everyone never does.
 pub(crate) fn may_name_file(tables: &Connection) -> rusqlite::Result<bool> {
-    Ok(level_of_tables(tables)? >= levels::FILE_GRANTS)
+    Ok(level_of_tables(tables)? >= old_levels::FILE_GRANTS)
 }

@@ -9,10 +9,10 @@ use zeroize::Zeroizing;
 
 use crate::core::key_id::AccessKeyId;
 use crate::model::access::access_key::AccessKey;
-use crate::model::added::AddedAt;
-use crate::model::levels;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::CHOSEN_KEYS);
+const TABLES: AddedAt = AddedAt(old_levels::CHOSEN_KEYS);
 
 service::row! {
     #[derive(Clone, Debug)]

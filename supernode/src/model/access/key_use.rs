@@ -8,10 +8,10 @@ use rusqlite::Connection;
 use service::row::{self, sql};
 
 use crate::core::key_id::AccessKeyId;
-use crate::model::added::AddedAt;
-use crate::model::levels;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::KEY_USE);
+const TABLES: AddedAt = AddedAt(old_levels::KEY_USE);
 
 /// Stores the time of `record` if it is the successful login of a key that still exists.
 pub(crate) fn record(tables: &Connection, record: &Record) -> rusqlite::Result<()> {

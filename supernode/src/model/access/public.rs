@@ -14,9 +14,10 @@ use service::row::{self, NUMBER_MAX, sql};
 use crate::core::visible::prefixes;
 use crate::model::access::entry_grant::EntryGrant;
 use crate::model::access::grant::{self, Grant};
-use crate::model::added::AddedAt;
 use crate::model::buckets::settings;
 use crate::model::levels;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
 /// The grantee of `dbfs grant add --everyone` and of bucket policies.
 pub(crate) const EVERYONE: UserId = UserId::new(NUMBER_MAX);
@@ -41,7 +42,7 @@ pub(crate) fn is_blocked(tables: &Connection, grant: &Grant) -> rusqlite::Result
 /// The grants at `path` and its ancestors, including suspended ones, ordered by prefix and grantee.
 pub(crate) fn applicable_at(tables: &Connection, path: &RemotePath) -> rusqlite::Result<Vec<Grant>> {
     let mut found = Vec::new();
-    if level_of_tables(tables)? >= levels::PUBLIC_READ {
+    if level_of_tables(tables)? >= old_levels::PUBLIC_READ {
         let (query, whole) =
             ("SELECT * FROM grants WHERE prefix = ?1 AND grantee >= ?2 ORDER BY grantee", grant::prefix_of(path));
         for prefix in prefixes(&whole).skip(1).take_while(|prefix| prefix.len() <= GRANT_PATH_BYTES_MAX + 1) {

@@ -11,8 +11,7 @@ use common::time::ClusterTime;
 use proto::audit::v1::Source;
 use proto::names_log::v1::command::Body as Command;
 use proto::rights::Rights;
-use rusqlite::Connection;
-use service::row::{self, sql, unreadable};
+use service::row;
 
 use crate::model::access::share::{self, Share};
 use crate::model::access::share_target::{self, Location, ShareTarget};
@@ -93,12 +92,12 @@ fn review(at: ApplyContext<'_>, cause: Cause, share: &Share, target: &ShareTarge
     location.bind(at.tables, target.id, created)
 }
 
-fn is_upload(share: &Share) -> bool {
+pub(in crate::model) fn is_upload(share: &Share) -> bool {
     share.key.rights == Rights::WRITE
 }
 
 /// Whether the path holds the kind of entry for which the link was created.
-fn has_kind(share: &Share, location: &Location<'_>) -> bool {
+pub(in crate::model) fn has_kind(share: &Share, location: &Location<'_>) -> bool {
     is_upload(share) || if share.key.rights == Rights::READ { location.is_file } else { location.is_directory }
 }
 
@@ -112,37 +111,4 @@ fn end(at: ApplyContext<'_>, cause: Cause, share: &Share, reason: &str) -> rusql
         share.audit(at.tables, "share.end", reason, cause.wall_millis)?;
     }
     revoke_keys::revoke_share_key(at, key)
-}
-
-/// Binds the links that were created below [`levels::SHARE_TARGETS`], and deletes those that have lost their meaning.
-/// A file that was deleted and created again cannot be told from an overwritten one, so its link stays.
-pub(crate) fn migrate(tables: &Connection) -> rusqlite::Result<()> {
-    let (query, mut last) = ("SELECT key_id FROM shares WHERE key_id > ?1 ORDER BY key_id LIMIT 1", 0);
-    while let Some(id) = row::first::<u64>(tables, query, [sql(last)])? {
-        last = id;
-        let share = share::by_login(tables, id)?.ok_or_else(|| unreadable("a share link has no key"))?;
-        let path = share.key.scope()?;
-        let location = Location::of(tables, &path)?;
-        if !location.directories.is_empty()
-            && has_kind(&share, &location)
-            && !has_newer_directory(tables, &share, &location)?
-            && share.is_authorized(tables, &share.creator(tables)?)?
-        {
-            location.bind(tables, share.key.id, None)?;
-        } else {
-            access_key::remove(tables, share.key.id)?;
-        }
-    }
-    Ok(())
-}
-
-/// Whether a directory that existed when the link was created has been replaced. An upload link needs only its bucket.
-fn has_newer_directory(tables: &Connection, share: &Share, location: &Location<'_>) -> rusqlite::Result<bool> {
-    for directory in location.directories.iter().take(if is_upload(share) { 1 } else { usize::MAX }) {
-        let query = "SELECT created_wall_millis FROM directories WHERE directory_id = ?1";
-        if row::one::<u64>(tables, query, [sql(*directory)])? > share.key.created_wall_millis {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }

@@ -14,6 +14,7 @@ use crate::model::access::{revocation, rules, share, user};
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
 use crate::model::levels;
+use crate::model::upgrade::old_levels;
 
 /// How long nodes remember a revoked key. The key's tickets expire much earlier, and its tokens stop working once its
 /// row is deleted.
@@ -31,7 +32,7 @@ pub(crate) enum BucketKeys {
 /// of administrators are never kept. Such keys cannot delete a bucket, so no caller revokes its own key.
 pub(crate) fn revoke_with_bucket(at: ApplyContext<'_>, name: &str, keys: BucketKeys) -> rusqlite::Result<()> {
     let level = level_of_tables(at.tables)?;
-    if level < levels::SHARE_TARGETS {
+    if level < old_levels::SHARE_TARGETS {
         return Ok(());
     }
     let revokes_all = keys == BucketKeys::Revoked && level >= levels::BUCKET_KEYS;
@@ -62,7 +63,7 @@ pub(crate) fn revoke_share_key(at: ApplyContext<'_>, key: &AccessKey) -> rusqlit
 }
 
 pub(crate) fn revoke_share(at: ApplyContext<'_>, caller: Caller, id: u64) -> Result<(), ApplyError> {
-    let includes_managers = level_of_tables(at.tables)? >= levels::SHARE_TARGETS;
+    let includes_managers = level_of_tables(at.tables)? >= old_levels::SHARE_TARGETS;
     // The same refusal covers hidden and missing links (P9), so it must not claim that the link is gone.
     let missing = || match includes_managers {
         true => {

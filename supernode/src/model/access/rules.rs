@@ -16,8 +16,8 @@ use crate::core::visible::Visible;
 use crate::model::access::{access_key, entry_grant, grant, public};
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::error::ApplyError;
-use crate::model::levels;
 use crate::model::names::tree::{self, PathLookup};
+use crate::model::upgrade::old_levels;
 
 /// The most grants that one filtered listing may depend on (P10).
 pub(crate) const LISTING_GRANTS_MAX: usize = 50_000;
@@ -101,7 +101,7 @@ pub(crate) fn rules(
     }
     let owner = bucket.as_ref().map(|bucket| bucket.owner);
     let (mut granted, mut of_everyone) = (Rights::NONE, Rights::NONE);
-    if !caller.admin && owner != Some(caller.id) && level_of_tables(tables)? >= levels::SHARING {
+    if !caller.admin && owner != Some(caller.id) && level_of_tables(tables)? >= old_levels::SHARING {
         if !caller.is_anonymous() {
             let mut grants = grant::applicable_to(tables, caller.id, path)?;
             if let Some(of_key) = bucket.as_ref().map_or(Ok(None), |bucket| path_of_own_key(tables, bucket, path))? {
@@ -126,7 +126,7 @@ pub(crate) fn rules(
 /// cover the file, as they do in S3.
 fn path_of_own_key(tables: &Connection, bucket: &Bucket, path: &RemotePath) -> rusqlite::Result<Option<RemotePath>> {
     let name = path.name().unwrap_or_default();
-    if !name.contains('~') || level_of_tables(tables)? < levels::SAFEGUARDS {
+    if !name.contains('~') || level_of_tables(tables)? < old_levels::SAFEGUARDS {
         return Ok(None);
     }
     let PathLookup::File { directory, .. } = tree::lookup(tables, bucket, path)? else { return Ok(None) };
@@ -216,14 +216,14 @@ fn subtrees(
     if path.is_root() {
         found.extend(bucket::of_owner(tables, caller.id)?.iter().map(|bucket| format!("/{}/", bucket.name)));
     }
-    if level_of_tables(tables)? >= levels::SHARING {
+    if level_of_tables(tables)? >= old_levels::SHARING {
         found.extend(
             grant::held_below(tables, caller.id, &prefix, wanted, limit)?.into_iter().map(|grant| grant.prefix),
         );
         let of_entries = entry_grant::held_below(tables, caller, &prefix, wanted, limit)?;
         found.extend(of_entries.into_iter().map(|grant| grant.prefix));
     }
-    if caller.public && level_of_tables(tables)? >= levels::PUBLIC_READ {
+    if caller.public && level_of_tables(tables)? >= old_levels::PUBLIC_READ {
         found.extend(public_subtrees(tables, path, wanted, limit)?);
     }
     Ok(found)

@@ -21,13 +21,13 @@ use crate::model::access::access_key::{self, AccessKey};
 use crate::model::access::expiry::{self, DualTime};
 use crate::model::access::user::{self, User};
 use crate::model::access::{entry_grant, rules};
-use crate::model::added::AddedAt;
 use crate::model::audit::audit_log;
 use crate::model::audit::audit_record::event;
 use crate::model::error::ApplyError;
-use crate::model::levels;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::SHARE_LINKS);
+const TABLES: AddedAt = AddedAt(old_levels::SHARE_LINKS);
 
 service::row! {
     #[derive(Clone, Debug)]
@@ -156,7 +156,7 @@ fn of_key(tables: &Connection, key: AccessKey) -> rusqlite::Result<Option<Share>
     let Some(row) = row::first(tables, "SELECT * FROM shares WHERE key_id = ?1", [sql(key.id)])? else {
         return Ok(None);
     };
-    let password_hash = match level_of_tables(tables)? >= levels::LINK_PASSWORDS {
+    let password_hash = match level_of_tables(tables)? >= old_levels::LINK_PASSWORDS {
         true => row::first(tables, "SELECT password_hash FROM share_passwords WHERE key_id = ?1", [sql(key.id)])?,
         false => None,
     };

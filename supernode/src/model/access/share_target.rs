@@ -1,7 +1,7 @@
 //! Rows that bind each share link to its file or directory. They exist from [`SHARE_TARGETS`], and `share_targets.sql`
 //! describes them.
 //!
-//! [`SHARE_TARGETS`]: crate::model::levels::SHARE_TARGETS
+//! [`SHARE_TARGETS`]: crate::model::upgrade::old_levels::SHARE_TARGETS
 
 use common::ids::DirectoryId;
 use common::path::RemotePath;
@@ -14,13 +14,13 @@ use crate::core::key_id::AccessKeyId;
 use crate::core::node::NameIn;
 use crate::model::access::share::{self, Share};
 use crate::model::access::{entry_grant, grant};
-use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
-use crate::model::levels;
 use crate::model::names::tree;
 use crate::model::schema::ROOT;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::SHARE_TARGETS);
+const TABLES: AddedAt = AddedAt(old_levels::SHARE_TARGETS);
 
 service::row! {
     #[derive(Clone, Debug)]
@@ -122,11 +122,11 @@ pub(crate) struct FileLink {
     pub(crate) is_aside: bool,
 }
 
-/// The links that concern the file at `place`. Empty below [`levels::SAFEGUARDS`], where no link follows its file.
+/// The links that concern the file at `place`. Empty below [`old_levels::SAFEGUARDS`], where no link follows its file.
 pub(crate) fn of_file(tables: &Connection, place: NameIn<'_>) -> rusqlite::Result<Vec<FileLink>> {
     let query = "SELECT key_id FROM share_components WHERE directory_id = ?1 AND name = ?2 ORDER BY key_id";
     let mut links = Vec::new();
-    for id in AddedAt(levels::SAFEGUARDS).all::<AccessKeyId>(tables, query, (sql(place.directory), place.name))? {
+    for id in AddedAt(old_levels::SAFEGUARDS).all::<AccessKeyId>(tables, query, (sql(place.directory), place.name))? {
         let target: ShareTarget = row::one(tables, "SELECT * FROM share_targets WHERE key_id = ?1", [sql(id)])?;
         let share = target.share(tables)?;
         let is_aside = target.directory != place.directory || share.key.scope()?.name() != Some(place.name);

@@ -17,10 +17,10 @@ use crate::core::user_name::{Identity, identity, is_identity};
 use crate::model::access::{access_key, revocation};
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
-use crate::model::levels;
 
 #[cfg(doc)]
 use crate::core::metadata::entry_weight;
+use crate::model::upgrade::old_levels;
 
 service::row! {
     #[derive(Clone, Debug)]
@@ -71,7 +71,7 @@ impl User {
     /// Builds the [`Caller`] for a request that this user makes with a token of `login`.
     pub(crate) fn caller(&self, connection: &Connection, login: u64) -> rusqlite::Result<Caller> {
         match AccessKeyId::of_login(login) {
-            key @ Some(_) if level_of_tables(connection)? >= levels::SHARING => {
+            key @ Some(_) if level_of_tables(connection)? >= old_levels::SHARING => {
                 Ok(Caller { key, ..self.unrestricted_caller() })
             }
             _ => Ok(self.unrestricted_caller()),
@@ -261,7 +261,7 @@ pub(crate) fn check_not_last_admin(at: ApplyContext<'_>, target: &User) -> Resul
     if !target.admin || !target.enabled || target.uses_sso() || enabled_administrators(at)? > 1 {
         return Ok(());
     }
-    let local = if level_of_tables(at.tables)? >= levels::SINGLE_SIGN_ON { " with a password" } else { "" };
+    let local = if level_of_tables(at.tables)? >= old_levels::SINGLE_SIGN_ON { " with a password" } else { "" };
     let message = format!("'{}' is the last enabled administrator{local}", target.name);
     let refusal = Refusal::new(Kind::Conflict, ErrorCode::LastAdmin, message);
     Err(refusal.hint("create or enable another administrator first").into())

@@ -12,7 +12,7 @@ use crate::core::key_id::AccessKeyId;
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::audit_log;
 use crate::model::error::ApplyError;
-use crate::model::levels;
+use crate::model::upgrade::old_levels;
 use crate::model::uploads::session::UploadSession;
 
 /// Adds the caller and the request to `record`.
@@ -33,7 +33,7 @@ pub(crate) fn record_publication(
     item: &log::PublishItem,
     outcome: &Result<(), ApplyError>,
 ) -> rusqlite::Result<()> {
-    if level_of_tables(at.tables)? < levels::AUDIT_LOG || session.is_move() {
+    if level_of_tables(at.tables)? < old_levels::AUDIT_LOG || session.is_move() {
         return Ok(());
     }
     let opened = match item.opening.as_ref().and_then(|opening| opening.upload.as_ref()) {

@@ -15,9 +15,9 @@ use service::row::NUMBER_MAX;
 
 use crate::model::buckets::bucket;
 use crate::model::clusters::location;
-use crate::model::levels;
 use crate::model::patches::chain::{self, Position};
 use crate::model::patches::{base, fold, member};
+use crate::model::upgrade::old_levels;
 use crate::model::uploads::session;
 use crate::model::versions::{multipart, version};
 
@@ -100,7 +100,7 @@ fn encode_metadata(metadata: MetadataList) -> Vec<u8> {
 /// Like [`of_stored`], for an adoption. Tables without patches take a fold for an ordinary upload.
 pub(super) fn of_staged(tables: &Connection, stored: &StoredVersion) -> rusqlite::Result<Origin> {
     let origin = of_stored(stored);
-    let has_patches = level_of_tables(tables)? >= levels::SAFEGUARDS;
+    let has_patches = level_of_tables(tables)? >= old_levels::SAFEGUARDS;
     let is_valid = |fold: &FoldOrigin| fold.chain_id.max(fold.sequence).max(fold.modified_wall_millis) <= NUMBER_MAX;
     Ok(Origin { fold: origin.fold.filter(|fold| has_patches && is_valid(fold)), ..origin })
 }

@@ -18,9 +18,9 @@ use crate::model::counter::{
     self, AUDIT, BUCKET, LOCATIONS_IN_DOUBT, REVOCATION, SIGNING_KEY, TRASH, UPLOAD, UPLOADS_CLOSED, UPLOADS_IN_DOUBT,
     USER,
 };
-use crate::model::levels;
 use crate::model::mounts::registration;
 use crate::model::safeguard::grace;
+use crate::model::upgrade::old_levels;
 use crate::model::uploads::session::{self, End};
 use crate::model::uploads::{lost, moves};
 use crate::model::versions::{loss_check, version};
@@ -220,7 +220,7 @@ fn find_original(
     stored: &StoredVersion,
 ) -> rusqlite::Result<Option<version::Version>> {
     let id = VersionId::new(origin::of_stored(stored).version);
-    if id.get() >= stored.id || level_of_tables(tables)? < levels::SAFEGUARDS {
+    if id.get() >= stored.id || level_of_tables(tables)? < old_levels::SAFEGUARDS {
         return Ok(None);
     }
     let places = version_locations(tables, id)?;
@@ -244,5 +244,5 @@ pub(crate) fn mark_damaged(tables: &Connection, cluster: ClusterNumber, ids: &[u
 
 /// Whether an upload whose session is gone has become a copy of a file in `cluster`, or has moved a file there.
 pub(crate) fn is_published_copy(tables: &Connection, cluster: ClusterNumber, id: VersionId) -> rusqlite::Result<bool> {
-    Ok(level_of_tables(tables)? >= levels::REPLICATION && is_referenced(tables, cluster, id)?)
+    Ok(level_of_tables(tables)? >= old_levels::REPLICATION && is_referenced(tables, cluster, id)?)
 }

@@ -7,12 +7,12 @@ use service::recovery::{DIVERGENCE, TIMELINE, is_unconfirmed};
 use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql, unreadable};
 
 use crate::core::limits::VERSION_BYTES_MAX;
-use crate::model::added::AddedAt;
 use crate::model::backups::{origin, recovery};
 use crate::model::clusters::cluster::{self, ClusterNumber};
 use crate::model::clusters::location::{self, Location};
 use crate::model::counter::UPLOADS_IN_DOUBT;
-use crate::model::levels;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::{loss_check, version};
 
 service::row! {
@@ -108,7 +108,7 @@ pub(crate) fn add(tables: &Connection, cluster: ClusterNumber, mut stored: Store
 }
 
 pub(crate) fn remove(tables: &Connection, stored_as: VersionId) -> rusqlite::Result<()> {
-    AddedAt(levels::ADOPTION).execute(tables, "DELETE FROM adoptions WHERE stored_as = ?1", [sql(stored_as)])
+    AddedAt(old_levels::ADOPTION).execute(tables, "DELETE FROM adoptions WHERE stored_as = ?1", [sql(stored_as)])
 }
 
 pub(crate) fn oldest(tables: &Connection) -> rusqlite::Result<Option<VersionId>> {

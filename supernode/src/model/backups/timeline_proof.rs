@@ -36,7 +36,8 @@ mod tests {
     use common::time::ClusterTime;
 
     use super::*;
-    use crate::model::{levels, schema};
+    use crate::model::levels;
+    use crate::model::upgrade::migrations;
 
     fn rotate(tables: &Connection, id: u8) {
         let secret = key::Secret([id; key::SEED_BYTES].into());
@@ -47,7 +48,7 @@ mod tests {
     fn former_supernodes_accept_only_the_proven_timeline() {
         let [former, rebuilt] = [(); 2].map(|()| {
             let tables = Connection::open_in_memory().unwrap();
-            schema::create_at(&tables, levels::LATEST).unwrap();
+            migrations::create_at(&tables, levels::LATEST).unwrap();
             rotate(&tables, 1);
             tables
         });

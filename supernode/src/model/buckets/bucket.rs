@@ -8,8 +8,8 @@ use service::row::{self, FromRow, next, sql};
 
 use crate::model::access::user::{self, UsageDelta};
 use crate::model::command_cache::{self, BucketRow};
-use crate::model::levels;
 use crate::model::snapshots::snapshot::{self, View};
+use crate::model::upgrade::old_levels;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Bucket {
@@ -138,7 +138,9 @@ service::row! {
 /// Returns `None` below level `SHARING`.
 pub(crate) fn details(connection: &Connection, bucket: BucketId) -> rusqlite::Result<Option<Details>> {
     let query = "SELECT * FROM bucket_details WHERE bucket_id = ?1";
-    (level_of_tables(connection)? >= levels::SHARING).then(|| row::one(connection, query, [sql(bucket)])).transpose()
+    (level_of_tables(connection)? >= old_levels::SHARING)
+        .then(|| row::one(connection, query, [sql(bucket)]))
+        .transpose()
 }
 
 pub(super) fn set_details(

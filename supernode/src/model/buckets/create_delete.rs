@@ -19,12 +19,13 @@ use crate::model::access::user::{self, UsageDelta, User};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::{self, Bucket, Details};
 use crate::model::buckets::settings;
+use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::names::subtree_totals::SubtreeTotals;
 use crate::model::names::{arrival, inode, tree};
 use crate::model::schema::ROOT;
 use crate::model::snapshots::snapshot::{self, View};
-use crate::model::{counter, levels};
+use crate::model::upgrade::old_levels;
 
 /// Checks that `name` is free, and that `owner` may have another bucket.
 pub(crate) fn check_new(at: ApplyContext<'_>, caller: Caller, name: &str, owner: &User) -> Result<(), ApplyError> {
@@ -35,7 +36,7 @@ pub(crate) fn check_new(at: ApplyContext<'_>, caller: Caller, name: &str, owner:
         return Err(Refusal::new(Kind::Conflict, ErrorCode::BucketExists, message).into());
     }
     if let Some((live, _)) = proto::snapshots::split_s3(name)
-        && level_of_tables(at.tables)? >= levels::SNAPSHOTS
+        && level_of_tables(at.tables)? >= old_levels::SNAPSHOTS
         && bucket::by_name(at.tables, live)?.is_some()
     {
         let message = format!("the name '{name}' is reserved for a snapshot of bucket '{live}'");
@@ -120,7 +121,7 @@ pub(crate) fn check_bucket_count(at: ApplyContext<'_>, owner: &User) -> Result<(
         return Ok(());
     }
     let message = format!("user '{}' already owns {owned} buckets", owner.name);
-    if level_of_tables(at.tables)? < levels::BUCKET_LIMIT {
+    if level_of_tables(at.tables)? < old_levels::BUCKET_LIMIT {
         return Err(Refusal::access_limit(message).into());
     }
     let message = format!("{message}, and supernode.limits.buckets_per_user_max is {}", at.buckets_max);

@@ -12,14 +12,14 @@ use rusqlite::Connection;
 use service::row::{self, sql};
 
 use crate::core::refusal::Refusal;
-use crate::model::added::AddedAt;
 use crate::model::buckets::kv_store::KvStore;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::error::ApplyError;
-use crate::model::levels;
 use crate::model::safeguard::{self, Target};
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::SAFEGUARDS);
+const TABLES: AddedAt = AddedAt(old_levels::SAFEGUARDS);
 
 service::row! {
     /// A dropped store, with columns from `kv_stores` and `clusters`.

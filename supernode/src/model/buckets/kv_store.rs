@@ -9,13 +9,13 @@ use rusqlite::Connection;
 use service::row::{self, sql};
 
 use crate::core::refusal::Refusal;
-use crate::model::added::AddedAt;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::error::ApplyError;
-use crate::model::levels;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::KV_STORES);
+const TABLES: AddedAt = AddedAt(old_levels::KV_STORES);
 
 service::row! {
     /// A store, with columns from `buckets` and `clusters`.
@@ -84,10 +84,10 @@ pub(crate) fn earlier(tables: &Connection, cluster: ClusterNumber) -> rusqlite::
 /// Records that `cluster` was rebuilt, or the supernodes if it is `None`. Suspends all undo windows. Rebuilt
 /// supernodes also forget their tombstones, which may be outdated: a store that still exists becomes unregistered.
 pub(crate) fn mark_earlier(tables: &Connection, cluster: Option<ClusterNumber>) -> rusqlite::Result<()> {
-    if level_of_tables(tables)? < levels::STORE_RECOVERY {
+    if level_of_tables(tables)? < old_levels::STORE_RECOVERY {
         return Ok(());
     }
-    if level_of_tables(tables)? >= levels::SAFEGUARDS {
+    if level_of_tables(tables)? >= old_levels::SAFEGUARDS {
         row::execute(tables, "UPDATE kv_dropped SET window_start_millis = NULL", [])?;
         if cluster.is_none() {
             row::execute(tables, "DELETE FROM kv_tombstones WHERE cluster >= 0", [])?;
@@ -120,5 +120,9 @@ pub(crate) fn require_none_in(tables: &Connection, cluster: ClusterNumber, name:
 
 /// Records that the store `id` was created after the last rebuild, so that its cluster may found its shards.
 pub(crate) fn mark_new(tables: &Connection, id: u64) -> rusqlite::Result<()> {
-    AddedAt(levels::STORE_RECOVERY).execute(tables, "UPDATE kv_stores SET earlier = 0 WHERE store_id = ?1", [sql(id)])
+    AddedAt(old_levels::STORE_RECOVERY).execute(
+        tables,
+        "UPDATE kv_stores SET earlier = 0 WHERE store_id = ?1",
+        [sql(id)],
+    )
 }

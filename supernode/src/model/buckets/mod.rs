@@ -1,7 +1,8 @@
 //! Buckets with their settings and usage, and the key-value stores and tiers that belong to them.
 //!
-//! A configuration spans six tables, because each feature level added one. `config.rs` reads all of it, and `update.rs`
-//! validates and writes any part of it. A new setting goes into the protobuf columns of `settings.rs`.
+//! A configuration spans six tables, because each feature level added one. `config.rs` reads all of it,
+//! `validate.rs` checks a change to any part of it, and `update.rs` writes that. A new setting goes into the protobuf
+//! columns of `settings.rs`.
 
 pub(crate) mod bucket;
 pub(crate) mod config;
@@ -15,3 +16,4 @@ pub(crate) mod tier_table;
 pub(crate) mod tolerance;
 pub(crate) mod update;
 pub(crate) mod usage;
+pub(crate) mod validate;

@@ -7,12 +7,13 @@ use rusqlite::Connection;
 use service::row::{self, sql};
 
 use crate::core::refusal::Refusal;
-use crate::model::added::AddedAt;
 use crate::model::buckets::kv_store;
 use crate::model::buckets::settings;
-use crate::model::{command_cache, levels};
+use crate::model::command_cache;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::BUCKET_RESTRICTIONS);
+const TABLES: AddedAt = AddedAt(old_levels::BUCKET_RESTRICTIONS);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Restrictions {

@@ -1,4 +1,4 @@
-//! The settings and rules of buckets. The queries work at every feature level.
+//! The settings and rules of buckets.
 
 use common::ids::BucketId;
 use consensus::level_of_tables;
@@ -7,13 +7,14 @@ use proto::objects::v1::{BucketRules, BucketSettings};
 use rusqlite::Connection;
 use service::row::{self, Encoded, TableRow, sql};
 
-use crate::model::added::AddedAt;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::changes::feed;
+use crate::model::command_cache;
 use crate::model::counter::{ERASURE_BUCKETS, TIER_POLICY};
-use crate::model::{command_cache, levels};
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::OBJECTS);
+const TABLES: AddedAt = AddedAt(old_levels::OBJECTS);
 
 service::row! {
     #[derive(Clone, Debug)]
@@ -28,7 +29,10 @@ service::row! {
 
 /// The settings of a new bucket. Older buckets have no `purges_trash`, so their trash stays strict.
 pub(super) fn initial(tables: &Connection) -> rusqlite::Result<BucketSettings> {
-    Ok(BucketSettings { purges_trash: level_of_tables(tables)? >= levels::TRASH_RULES, ..BucketSettings::default() })
+    Ok(BucketSettings {
+        purges_trash: level_of_tables(tables)? >= old_levels::TRASH_RULES,
+        ..BucketSettings::default()
+    })
 }
 
 /// Stores the settings of a new bucket, unless they are the default.

@@ -9,12 +9,12 @@ use rusqlite::Connection;
 use service::recovery::TIMELINE;
 use service::row::{self, sql};
 
-use crate::model::added::AddedAt;
 use crate::model::backups::recovery::cluster_timeline;
 use crate::model::clusters::cluster::{self, ClusterNumber};
-use crate::model::levels;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::TIER_TAKEOVER);
+const TABLES: AddedAt = AddedAt(old_levels::TIER_TAKEOVER);
 
 /// Stands for the supernodes in a list of groups.
 pub(crate) const SUPERNODES: ClusterNumber = ClusterNumber::NONE;
@@ -68,17 +68,17 @@ pub(crate) fn forget(tables: &Connection, tier: u64) -> rusqlite::Result<()> {
 mod tests {
     use super::*;
     use crate::model::counter::LOCATIONS_IN_DOUBT;
-    use crate::model::schema;
+    use crate::model::upgrade::migrations;
 
     #[test]
     fn upgrade_keeps_a_tier_writable_only_if_the_rebuild_was_confirmed() {
         for is_confirmed in [true, false] {
             let tables = Connection::open_in_memory().unwrap();
-            schema::create_at(&tables, levels::TRASH_RULES).unwrap();
+            migrations::create_at(&tables, old_levels::TRASH_RULES).unwrap();
             tables.execute_batch("INSERT INTO tiers VALUES (1, 'cold', x'', zeroblob(32), 0, 0)").unwrap();
             TIMELINE.set(&tables, 100).unwrap();
             LOCATIONS_IN_DOUBT.set(&tables, u64::from(!is_confirmed)).unwrap();
-            schema::raise_level(&tables, levels::TRASH_RULES, levels::TIER_TAKEOVER).unwrap();
+            migrations::raise_level(&tables, old_levels::TRASH_RULES, old_levels::TIER_TAKEOVER).unwrap();
             assert_eq!(rebuilt_groups(&tables, 1).unwrap().is_empty(), is_confirmed);
 
             take_over(&tables, 1).unwrap();

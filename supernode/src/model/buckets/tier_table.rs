@@ -8,14 +8,14 @@ use rusqlite::Connection;
 use service::row::{self, Encoded, TableRow, sql};
 
 use crate::core::refusal::Refusal;
-use crate::model::added::AddedAt;
 use crate::model::buckets::tier_ownership;
 use crate::model::clusters::cluster::Cluster;
 use crate::model::counter::{ERASURE_BUCKETS, TIER_POLICY};
 use crate::model::error::ApplyError;
-use crate::model::levels;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::TIERS);
+const TABLES: AddedAt = AddedAt(old_levels::TIERS);
 
 service::row! {
     #[derive(Clone)]

@@ -12,11 +12,11 @@ use service::row::{self, sql};
 use crate::core::quota::Usage;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::settings;
-use crate::model::levels;
 use crate::model::names::subtree_totals;
 use crate::model::safeguard::{self, Target};
 use crate::model::snapshots::{held, snapshot};
 use crate::model::trash::spare;
+use crate::model::upgrade::old_levels;
 
 pub(crate) fn of_bucket(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<Usage> {
     let query = "SELECT history_bytes, part_bytes FROM bucket_usage WHERE bucket_id = ?1";
@@ -37,7 +37,7 @@ pub(crate) fn of_bucket(tables: &Connection, bucket: &Bucket) -> rusqlite::Resul
 /// nobody can empty the trash of another.
 pub(crate) fn of_owner_for(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<Usage> {
     let all = of_owner(tables, bucket.owner)?;
-    if all.purgeable == 0 || level_of_tables(tables)? < levels::SPACE_RULES {
+    if all.purgeable == 0 || level_of_tables(tables)? < old_levels::SPACE_RULES {
         return Ok(all);
     }
     Ok(Usage { purgeable: of_bucket(tables, bucket)?.purgeable, ..all })

@@ -5,12 +5,12 @@ use common::time::ClusterTime;
 use rusqlite::Connection;
 use service::row::{self, TableRow, sql};
 
-use crate::model::added::AddedAt;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::condition;
-use crate::model::levels;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::REPLICATION);
+const TABLES: AddedAt = AddedAt(old_levels::REPLICATION);
 
 /// How many files a cluster copies at once. The same number of additional slots is reserved for held uploads, whose
 /// publication waits for a copy (see `held.rs`). Held uploads therefore never queue behind background copies.

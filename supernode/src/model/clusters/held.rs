@@ -4,12 +4,12 @@ use common::ids::{BucketId, Digest, UploadId, VersionId};
 use rusqlite::Connection;
 use service::row::{self, sql};
 
-use crate::model::added::AddedAt;
 use crate::model::clusters::backlog;
 use crate::model::clusters::location::{self, Location};
-use crate::model::levels;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::REPLICATION);
+const TABLES: AddedAt = AddedAt(old_levels::REPLICATION);
 
 service::row! {
     #[derive(Clone, Copy, Debug)]

@@ -4,12 +4,12 @@ use common::ids::VersionId;
 use rusqlite::Connection;
 use service::row::{self, TableRow, sql};
 
-use crate::model::added::AddedAt;
 use crate::model::clusters::cluster::{self, ClusterNumber};
-use crate::model::levels;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 use crate::model::uploads::moves;
 
-const TABLES: AddedAt = AddedAt(levels::REPLICATION);
+const TABLES: AddedAt = AddedAt(old_levels::REPLICATION);
 
 service::row! {
     #[derive(Clone, Copy, Debug)]

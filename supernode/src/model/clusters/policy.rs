@@ -5,11 +5,12 @@ use rusqlite::Connection;
 use service::row::{self, sql};
 
 use crate::core::next_step::ClusterPolicy;
-use crate::model::added::AddedAt;
 use crate::model::clusters::condition;
-use crate::model::{command_cache, levels};
+use crate::model::command_cache;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::REPLICATION);
+const TABLES: AddedAt = AddedAt(old_levels::REPLICATION);
 
 pub(crate) fn of(tables: &Connection, bucket: BucketId) -> rusqlite::Result<ClusterPolicy> {
     let query = "SELECT clusters, sync FROM bucket_policies WHERE bucket_id = ?1";

@@ -21,7 +21,7 @@ use crate::model::clusters::location::{self, Location};
 use crate::model::clusters::policy;
 use crate::model::clusters::reconcile::{Reconciler, StoredFile};
 use crate::model::error::ApplyError;
-use crate::model::levels;
+use crate::model::upgrade::old_levels;
 use crate::model::uploads::session::UploadSession;
 use crate::model::versions::loss;
 
@@ -87,7 +87,7 @@ pub(crate) fn record_copies(
     upload: UploadId,
     version: VersionId,
 ) -> Result<Progress, ApplyError> {
-    if level_of_tables(at.tables)? >= levels::REPLICATION {
+    if level_of_tables(at.tables)? >= old_levels::REPLICATION {
         held::publish(at.tables, upload, version)?;
         Reconciler::new(at.tables, at.now)?.reconcile(version)?;
     }

@@ -8,7 +8,7 @@ use service::row::{self, NUMBER_MAX, sql};
 
 use crate::model::clusters::reconcile::Reconciler;
 use crate::model::counter::{BACKLOG_SCAN, VERSION_SCAN};
-use crate::model::levels;
+use crate::model::upgrade::old_levels;
 
 /// The position of each scan, and the query for its next page.
 const SCANS: [(Counter, &str); 2] = [
@@ -18,13 +18,13 @@ const SCANS: [(Counter, &str); 2] = [
 
 /// Begins a scan of all versions. Does nothing below level `REPLICATION`.
 pub(crate) fn restart(tables: &Connection) -> rusqlite::Result<()> {
-    if level_of_tables(tables)? >= levels::REPLICATION { VERSION_SCAN.set(tables, NUMBER_MAX) } else { Ok(()) }
+    if level_of_tables(tables)? >= old_levels::REPLICATION { VERSION_SCAN.set(tables, NUMBER_MAX) } else { Ok(()) }
 }
 
 /// Begins a scan of the backlog, whose copies may have a better source or target now.
 pub(crate) fn restart_backlog(tables: &Connection) -> rusqlite::Result<()> {
     let any = "SELECT version_id FROM backlog WHERE version_id > 0 LIMIT 1";
-    if level_of_tables(tables)? >= levels::REPLICATION && row::first::<VersionId>(tables, any, [])?.is_some() {
+    if level_of_tables(tables)? >= old_levels::REPLICATION && row::first::<VersionId>(tables, any, [])?.is_some() {
         BACKLOG_SCAN.set(tables, NUMBER_MAX)?;
     }
     Ok(())

@@ -7,7 +7,7 @@ use service::row::NUMBER_MAX;
 
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::{backlog, location};
-use crate::model::levels;
+use crate::model::upgrade::old_levels;
 use crate::model::uploads::session;
 use crate::model::versions::{extents, version};
 
@@ -21,7 +21,7 @@ pub(super) struct Siblings {
 
 /// `None` if no extent refers to `blob`. A held upload has no extent yet, so its session names the object.
 pub(super) fn find(tables: &Connection, blob: VersionId, is_held: bool) -> rusqlite::Result<Option<Siblings>> {
-    if level_of_tables(tables)? < levels::PARTS_TOGETHER {
+    if level_of_tables(tables)? < old_levels::PARTS_TOGETHER {
         return Ok(None);
     }
     let place = if is_held {

@@ -20,9 +20,9 @@ use crate::core::node::NameIn;
 use crate::model::apply_context::{ApplyContext, DelegationWatch};
 use crate::model::buckets::bucket::Bucket;
 use crate::model::command_cache::Savepoint;
-use crate::model::levels;
 use crate::model::names::file_name;
 use crate::model::names::tree::{self, PathLookup};
+use crate::model::upgrade::old_levels;
 
 /// What becomes of the changes of a command that conflicts with a delegation.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -91,7 +91,7 @@ impl ApplyContext<'_> {
 
     /// The command takes a lock. A holder that defers changes also delays the release of its locks.
     pub(crate) fn demand_lock(self, path: &RemotePath, reach: Reach) -> rusqlite::Result<()> {
-        let recalls_creation = level_of_tables(self.tables)? >= levels::KEPT_LOCKS;
+        let recalls_creation = level_of_tables(self.tables)? >= old_levels::KEPT_LOCKS;
         let tolerated = if recalls_creation { DelegationKind::Read } else { DelegationKind::Create };
         self.demand(path.as_str(), reach, tolerated).map(drop)
     }

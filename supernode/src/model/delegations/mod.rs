@@ -1,4 +1,4 @@
-//! Delegations: leases of shared mounts that other clients recall. Works at every feature level.
+//! Delegations: leases of shared mounts that other clients recall.
 //!
 //! Invariant (P2): while a delegation has a row, no other client has changed anything at or below its directory, or has
 //! read anything that its kind lets the holder defer. A delegated directory never moves, so it is stored as a path.

@@ -15,10 +15,10 @@ use service::row::{self, Column, Encoded, NUMBER_MAX, sql, unreadable};
 use crate::core::delegation::demand::prefix_of;
 use crate::core::delegation::timer::{Holder, Recalled};
 use crate::core::permission::Caller;
-use crate::model::added::AddedAt;
-use crate::model::levels;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::SAFEGUARDS);
+const TABLES: AddedAt = AddedAt(old_levels::SAFEGUARDS);
 
 const KINDS: [DelegationKind; 3] = [DelegationKind::Read, DelegationKind::Create, DelegationKind::WriteBack];
 
@@ -129,7 +129,7 @@ pub(super) fn has_higher(tables: &Connection, tolerated: DelegationKind, own: u6
 
 /// Whether the holder has reported its queue. See `unsent.rs`.
 pub(super) fn has_report(tables: &Connection, id: u64) -> rusqlite::Result<bool> {
-    AddedAt(levels::UNSENT_PATHS).one(
+    AddedAt(old_levels::UNSENT_PATHS).one(
         tables,
         "SELECT EXISTS (SELECT 1 FROM unsent_paths WHERE delegation_id = ?1)",
         [sql(id)],

@@ -14,12 +14,12 @@ use service::row::{self, sql};
 
 use super::table::{Delegation, has_report};
 use crate::core::refusal::Refusal;
-use crate::model::added::AddedAt;
 use crate::model::error::ApplyError;
-use crate::model::levels;
 use crate::model::names::file_name;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::UNSENT_PATHS);
+const TABLES: AddedAt = AddedAt(old_levels::UNSENT_PATHS);
 
 /// The limit on the paths of one report, with the names of its linked files (P10).
 const REPORT_BYTES_MAX: usize = 1 << 20;

@@ -9,13 +9,13 @@
 use proto::rights::Rights;
 use rusqlite::Connection;
 
-use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
-use crate::model::levels;
 use crate::model::mounts::registration::{self, Mount};
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::MOUNTS);
+const TABLES: AddedAt = AddedAt(old_levels::MOUNTS);
 
 /// The rights that a lease needs.
 pub(crate) const RIGHTS: Rights = Rights::ALL.without(Rights::MANAGE);

@@ -8,15 +8,15 @@ use common::path::RemotePath;
 use rusqlite::Connection;
 use service::row::{self, NUMBER_MAX, sql, unreadable};
 
-use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
-use crate::model::levels;
 use crate::model::mounts::place;
 use crate::model::mounts::registration::{self, Mount};
 use crate::model::names::file_name::{self, FileName};
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::MOUNTS);
+const TABLES: AddedAt = AddedAt(old_levels::MOUNTS);
 
 service::row! {
     #[derive(Clone, Debug)]
@@ -44,7 +44,7 @@ pub(crate) fn of_file(tables: &Connection, bucket: BucketId, number: u64) -> rus
     let query = "SELECT * FROM
                  (SELECT own_number FROM file_names WHERE bucket_id = ?1 AND number = ?2 AND own_number != ?2)
                  CROSS JOIN locks ON bucket_id = ?1 AND number = own_number";
-    locks.extend(AddedAt(levels::SAFEGUARDS).all(tables, query, parameters)?);
+    locks.extend(AddedAt(old_levels::SAFEGUARDS).all(tables, query, parameters)?);
     Ok(locks)
 }
 

@@ -12,16 +12,16 @@ use rusqlite::Connection;
 use service::row::sql;
 
 use crate::core::refusal::Refusal;
-use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::{ApplyError, split_refusal};
-use crate::model::levels;
 use crate::model::mounts::lease::{self, Expired, Leases};
 use crate::model::mounts::lock::{self, Lock};
 use crate::model::mounts::read_lock;
 use crate::model::mounts::registration::Mount;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::PATH_LOCKS);
+const TABLES: AddedAt = AddedAt(old_levels::PATH_LOCKS);
 
 /// The extent and the mode of a lock or lease.
 #[derive(Clone, Copy)]

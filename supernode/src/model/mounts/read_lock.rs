@@ -10,13 +10,13 @@ use common::path::RemotePath;
 use rusqlite::Connection;
 use service::row::sql;
 
-use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
-use crate::model::levels;
 use crate::model::mounts::lease;
 use crate::model::mounts::lock::{self, Lock};
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const COLUMN: AddedAt = AddedAt(levels::SAFEGUARDS);
+const COLUMN: AddedAt = AddedAt(old_levels::SAFEGUARDS);
 
 /// Whether leases admit the read locks of a client.
 pub(crate) fn is_admitted(tables: &Connection, in_place: bool) -> rusqlite::Result<bool> {

@@ -1,7 +1,7 @@
 //! Records when files and directories came to their paths, for HTTP conditions on dates.
 //!
 //! Moves and restores keep the time of a file's write (P13), so that time cannot show that a path is unchanged. Most
-//! entries arrive when they are written, and store nothing. Nothing is stored below [`levels::SAFEGUARDS`].
+//! entries arrive when they are written, and store nothing. Nothing is stored below [`old_levels::SAFEGUARDS`].
 //!
 //! An unused name has no record of its last file. Each bucket therefore keeps the latest date of the files that have
 //! left their paths, and a new file with that date counts as sharing it. A record for each path would be exact, but
@@ -16,12 +16,13 @@ use proto::objects::v1::Arrival;
 use rusqlite::Connection;
 use service::row::sql;
 
-use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::names::slot::Slot;
 use crate::model::names::tree;
 use crate::model::snapshots::snapshot;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version::{self, Version};
 use crate::model::{command_cache, levels};
 
@@ -39,7 +40,7 @@ pub(in crate::model) fn record_file(
     replaced: Option<VersionId>,
     wall_millis: u64,
 ) -> rusqlite::Result<()> {
-    if level_of_tables(tables)? < levels::SAFEGUARDS {
+    if level_of_tables(tables)? < old_levels::SAFEGUARDS {
         return Ok(());
     }
     let replaced = replaced.map(|id| version::referenced(tables, id)).transpose()?;
@@ -154,7 +155,7 @@ pub(in crate::model) fn record_directory(
     id: DirectoryId,
     wall_millis: u64,
 ) -> rusqlite::Result<()> {
-    if level_of_tables(tables)? < levels::SAFEGUARDS {
+    if level_of_tables(tables)? < old_levels::SAFEGUARDS {
         return Ok(());
     }
     let arrival = Some(Arrival { wall_seconds: wall_millis / 1000, shares_second: false });

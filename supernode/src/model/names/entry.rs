@@ -22,6 +22,7 @@ use crate::model::names::tree::{self, PathLookup};
 use crate::model::schema::ROOT;
 use crate::model::snapshots::saved::Saved;
 use crate::model::snapshots::snapshot::View;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version::Version;
 use crate::model::versions::{extents, loss};
 
@@ -251,7 +252,7 @@ pub(crate) fn add_clusters(connection: &Connection, entries: &mut [Entry]) -> ru
     mark_lost(connection, entries)?;
     let files = entries.iter_mut().filter_map(|entry| entry.file.as_mut());
     let mut files = files.filter(|file| file.cluster.is_some() || file.extent_count() > 0).peekable();
-    if files.peek().is_none() || level_of_tables(connection)? < levels::REPLICATION {
+    if files.peek().is_none() || level_of_tables(connection)? < old_levels::REPLICATION {
         return Ok(());
     }
     let query = "SELECT name FROM locations CROSS JOIN clusters USING (cluster) WHERE version_id = ?1 AND name != ?2

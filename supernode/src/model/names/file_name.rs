@@ -1,5 +1,5 @@
 //! The names of renamed and hard-linked files, by inode number. Other files have no row, so creating one costs nothing
-//! here. Works at every feature level.
+//! here.
 //!
 //! Each name of a linked file has its own version, so snapshots, the trash and salvage see ordinary copies.
 //!
@@ -18,15 +18,15 @@ use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql, unreadable};
 use crate::core::key_id::AccessKeyId;
 use crate::core::node::NameIn;
 use crate::core::permission::Caller;
-use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
-use crate::model::levels;
 use crate::model::names::{change_time, inode, tree};
 use crate::model::schema::TRASH;
 use crate::model::snapshots::snapshot::View;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version::{self, Version};
 
-const TABLES: AddedAt = AddedAt(levels::SAFEGUARDS);
+const TABLES: AddedAt = AddedAt(old_levels::SAFEGUARDS);
 
 service::row! {
     #[derive(Clone, Debug, PartialEq)]

@@ -17,10 +17,10 @@ use rusqlite::Connection;
 use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql};
 
 use crate::model::access::user;
-use crate::model::added::AddedAt;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::names::{history, tree};
 use crate::model::snapshots::snapshot::View;
+use crate::model::upgrade::added::AddedAt;
 use crate::model::{counter, levels};
 
 const TABLES: AddedAt = AddedAt(levels::FULL_RESTORES);

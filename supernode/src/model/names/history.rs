@@ -8,14 +8,15 @@ use proto::objects::{NULL_VERSION, version_id};
 use rusqlite::Connection;
 use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql};
 
-use crate::model::added::AddedAt;
 use crate::model::buckets::bucket;
+use crate::model::counter;
 use crate::model::names::imported::{self, Imported};
 use crate::model::names::slot::Slot;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version::{self, Version};
-use crate::model::{counter, levels};
 
-const TABLES: AddedAt = AddedAt(levels::OBJECTS);
+const TABLES: AddedAt = AddedAt(old_levels::OBJECTS);
 /// The number of older rows for which one insertion makes room.
 const SEQUENCE_GAP: u64 = if cfg!(test) { 2 } else { 1 << 24 };
 

@@ -1,4 +1,4 @@
-//! The inode numbers and times of files and directories. Functions that write do nothing below [`levels::MOUNTS`].
+//! The inode numbers and times of files and directories. Functions that write do nothing below [`old_levels::MOUNTS`].
 //!
 //! A number is stored only if it cannot be derived: a version's is twice its id, and a directory's is twice its id plus
 //! one. `/` has the directory id 0, and so the number 1. In a snapshot all numbers are derived, and have its slot in
@@ -21,8 +21,9 @@ use crate::model::names::change_time::{self, DirectoryInode};
 use crate::model::names::entry::File;
 use crate::model::snapshots::save;
 use crate::model::snapshots::snapshot::View;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version::{self, Version};
-use crate::model::{command_cache, counter, levels};
+use crate::model::{command_cache, counter};
 
 /// A directory's time goes backwards only if it is this far ahead of a change. The clocks of writers differ.
 const SKEW_NANOS_MAX: i64 = 60_000_000_000;
@@ -116,7 +117,7 @@ pub(crate) fn of_version(row: &Version) -> Inode {
 
 /// Gives the new version `id` the number of the version that it replaces, unless its writer has supplied an inode.
 pub(crate) fn inherit(tables: &Connection, id: VersionId, replaced: VersionId) -> rusqlite::Result<()> {
-    if level_of_tables(tables)? < levels::MOUNTS {
+    if level_of_tables(tables)? < old_levels::MOUNTS {
         return Ok(());
     }
     let row = version::referenced(tables, id)?;
@@ -135,7 +136,7 @@ pub(crate) fn revive(
     replaced: Option<&Version>,
     wall_millis: u64,
 ) -> rusqlite::Result<()> {
-    if level_of_tables(at.tables)? < levels::MOUNTS {
+    if level_of_tables(at.tables)? < old_levels::MOUNTS {
         return Ok(());
     }
     let lineage = counter::next_upload_id(at.tables)?.get();
@@ -276,7 +277,7 @@ fn update(
     wall_millis: u64,
     modified: impl FnOnce(i64, i64) -> i64,
 ) -> rusqlite::Result<()> {
-    if level_of_tables(at.tables)? < levels::MOUNTS {
+    if level_of_tables(at.tables)? < old_levels::MOUNTS {
         return Ok(());
     }
     let old = of_directory(at.tables, id)?;

@@ -6,8 +6,8 @@ use rusqlite::Connection;
 use service::row::{NUMBER_MAX, sql};
 
 use crate::core::node::NameIn;
-use crate::model::added::AddedAt;
 use crate::model::levels;
+use crate::model::upgrade::added::AddedAt;
 
 const TABLES: AddedAt = AddedAt(levels::FULL_RESTORES);
 /// No version id has this bit. The condition of the index `linked_names` repeats it.

@@ -11,7 +11,7 @@ use rusqlite::Connection;
 use service::counter::Counter;
 use service::row::{self, Encoded, NUMBER_MAX, sql};
 
-use crate::model::added::AddedAt;
+use crate::model::upgrade::added::AddedAt;
 use crate::model::{counter, levels};
 
 const TABLES: AddedAt = AddedAt(levels::PAST_IMPORTS);

@@ -16,11 +16,11 @@ use crate::core::permission::Caller;
 use crate::model::access::rules;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::buckets::settings;
-use crate::model::levels;
 use crate::model::names::history;
 use crate::model::names::slot::Slot;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::trash::trashed_keys;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version::{self, Version};
 
 /// The key of `row`, which is the file at `path`, or went from there to the history or the trash.
@@ -61,7 +61,7 @@ pub(crate) fn of_former_alias(
     let Some(rest) = path.name().and_then(remainder_of_alias) else { return Ok(None) };
     let key = with_rest(path, Some(rest));
     let Ok(of_key) = path_of_key(path.bucket().unwrap_or_default(), &key) else { return Ok(None) };
-    let is_allowed = level_of_tables(tables)? >= levels::SAFEGUARDS
+    let is_allowed = level_of_tables(tables)? >= old_levels::SAFEGUARDS
         && rules::rights(tables, caller.with_public(false), &of_key)?.contains(right);
     Ok(is_allowed.then_some(key))
 }
@@ -84,7 +84,7 @@ pub(crate) fn collides_with_object(
         PathLookup::Nothing { .. } => None,
     };
     let Some(id) = file else { return Ok(false) };
-    let has_history = level_of_tables(tables)? >= levels::SAFEGUARDS
+    let has_history = level_of_tables(tables)? >= old_levels::SAFEGUARDS
         && settings::of_bucket(tables, bucket.id)?.versioning() != VersioningState::Off;
     Ok(has_history || version::referenced(tables, id)?.is_object())
 }
@@ -97,6 +97,6 @@ pub(crate) fn may_return_below_file(
     content: Content,
 ) -> rusqlite::Result<bool> {
     Ok(content.version().is_some()
-        && level_of_tables(tables)? >= levels::SAFEGUARDS
+        && level_of_tables(tables)? >= old_levels::SAFEGUARDS
         && collides_with_object(tables, bucket, path, content.version())?)
 }

@@ -24,10 +24,10 @@ use crate::core::node::NameIn;
 use crate::core::publication::Target;
 use crate::model::access::share_target;
 use crate::model::buckets::bucket::Bucket;
-use crate::model::levels;
 use crate::model::names::file_name::{self, FileName};
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::snapshots::snapshot::View;
+use crate::model::upgrade::old_levels;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Slot {
@@ -71,9 +71,9 @@ impl Slot {
         };
         let (directory_path, name) = path.as_str().rsplit_once('/').unwrap_or_default();
         let (level, mut rest, mut old_alias) = (level_of_tables(tables)?, None, None);
-        if current.is_some() && level >= levels::OBJECTS {
+        if current.is_some() && level >= old_levels::OBJECTS {
             rest = view.key_of_alias(tables, above, name)?;
-        } else if parents.is_empty() && level >= levels::STABLE_KEYS {
+        } else if parents.is_empty() && level >= old_levels::STABLE_KEYS {
             (old_alias, current) = view.find_alias(tables, above, name)?.unzip();
         }
         let mut key: Vec<&str> = directory_path.split('/').skip(2).collect();
@@ -255,7 +255,7 @@ fn insert_with_key(
     insert()?;
     let statement = "INSERT INTO aliases (directory_id, rest, name) VALUES (?1, ?2, ?3)";
     if let Some((other_name, _)) = other
-        && level_of_tables(tables)? >= levels::SAFEGUARDS
+        && level_of_tables(tables)? >= old_levels::SAFEGUARDS
         && tree::file(tables, directory, &other_name)?.is_some()
     {
         row::execute(tables, statement, (sql(directory), name, other_name))?;

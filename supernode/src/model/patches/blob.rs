@@ -21,12 +21,12 @@ use service::row::{self, Column, FromRow, NUMBER_MAX, sql};
 
 use super::chain::{PENDING_BYTES_MAX, Position};
 use super::ranges::Span;
-use crate::model::added::AddedAt;
-use crate::model::levels;
 use crate::model::trash::trash_item::{self, Origin, TrashRetention};
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version::{self, Version};
 
-const TABLES: AddedAt = AddedAt(levels::APPENDED_BLOBS);
+const TABLES: AddedAt = AddedAt(old_levels::APPENDED_BLOBS);
 
 /// The share of [`PENDING_BYTES_MAX`] that a blob counts. Every later version has an extent for it until the fold.
 pub(crate) const BLOB_BYTES: u64 = PENDING_BYTES_MAX / 512;

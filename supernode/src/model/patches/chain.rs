@@ -8,10 +8,11 @@ use proto::names::v1::PatchStatus;
 use rusqlite::Connection;
 use service::row::{self, TableRow, sql};
 
-use crate::model::added::AddedAt;
-use crate::model::{counter, levels};
+use crate::model::counter;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-pub(super) const TABLES: AddedAt = AddedAt(levels::SAFEGUARDS);
+pub(super) const TABLES: AddedAt = AddedAt(old_levels::SAFEGUARDS);
 
 /// The space that a row of a patch or a member counts, without content. It bounds the rows that a read examines.
 pub(crate) const ROW_BYTES: u64 = 512;

@@ -10,13 +10,13 @@ use consensus::level_of_tables;
 use rusqlite::Connection;
 
 use crate::model::counter::GRACE_UNTIL;
-use crate::model::levels;
+use crate::model::upgrade::old_levels;
 
 pub(crate) const PERIOD: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Does nothing below level `SAFEGUARDS`.
 pub(crate) fn begin(tables: &Connection, now: ClusterTime) -> rusqlite::Result<()> {
-    if level_of_tables(tables)? < levels::SAFEGUARDS {
+    if level_of_tables(tables)? < old_levels::SAFEGUARDS {
         return Ok(());
     }
     GRACE_UNTIL.set(tables, (now + PERIOD).as_millis())

@@ -18,10 +18,10 @@ use rusqlite::Connection;
 use service::recovery::{end_of_lost_ids, is_reclaim_paused};
 
 use crate::model::counter::{LOCATIONS_IN_DOUBT, SNAPSHOTS_IN_DOUBT};
-use crate::model::levels;
 use crate::model::safeguard::successors::Successors;
 use crate::model::snapshots::snapshot::Snapshot;
 use crate::model::trash::trash_item::Item;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version::Version;
 
 /// The content that is about to be destroyed.
@@ -72,7 +72,7 @@ pub(crate) fn find_hold(tables: &Connection, target: Target<'_>) -> rusqlite::Re
         Target::Deleted => is_reclaim_paused(tables)?,
         Target::SurplusCopy | Target::LostVersion | Target::DroppedStore => is_recovering(tables)?,
         Target::TrashItem(item) if item.is_deleted_permanently() => false,
-        _ if level_of_tables(tables)? < levels::SAFEGUARDS => false,
+        _ if level_of_tables(tables)? < old_levels::SAFEGUARDS => false,
         _ if lacks_successor(tables, target)? => return Ok(Some(Hold::Successor)),
         _ => is_recovering(tables)? || (grace::is_running(tables)? && needs_grace(tables, target)?),
     };

@@ -12,20 +12,21 @@ use crate::core::node::Content;
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::{condition, location};
+use crate::model::counter;
 use crate::model::names::inode;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::snapshots::snapshot::Snapshot;
 use crate::model::trash::trash_item::Item;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version::{self, Version};
 use crate::model::versions::{extents, loss, loss_check};
-use crate::model::{counter, levels};
 
 /// Limit on the recorded copies of one blob. Further ones are found only by their paths.
 const COPIES_MAX: u32 = 100;
 
 /// Records the versions that need `blob`, which has become unreadable. Does nothing below level `SAFEGUARDS`.
 pub(crate) fn record_unreadable(tables: &Connection, blob: VersionId) -> rusqlite::Result<()> {
-    if level_of_tables(tables)? < levels::SAFEGUARDS {
+    if level_of_tables(tables)? < old_levels::SAFEGUARDS {
         return Ok(());
     }
     let query = "SELECT version_id FROM extents WHERE blob_id = ?1 ORDER BY version_id DESC LIMIT ?2";

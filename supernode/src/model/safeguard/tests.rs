@@ -16,8 +16,8 @@ use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup};
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::location::{self, Location};
 use crate::model::clusters::reconcile::Reconciler;
-use crate::model::levels;
 use crate::model::safeguard::grace;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version;
 use crate::stores::tests::{create, drop_store, store};
 use crate::trash::read::{Listing, list};
@@ -342,14 +342,14 @@ fn user_can_empty_a_held_item() {
 #[test]
 fn loss_from_before_the_upgrade_holds_its_predecessors_only_after_it() {
     for path in PATHS.iter().filter(|path| path.held_by.contains(&LostSuccessor)) {
-        for level in [levels::ERASURE, levels::SAFEGUARDS] {
-            let mut group = TestGroup::at_level(levels::ERASURE);
+        for level in [old_levels::ERASURE, old_levels::SAFEGUARDS] {
+            let mut group = TestGroup::at_level(old_levels::ERASURE);
             let old = (path.prepare)(&mut group);
             let successor = put(&mut group);
             LostSuccessor.begin(&mut group, successor);
             group.migrate(level);
             (path.destroy)(&mut group, old);
-            assert_eq!(has_released(&group), level == levels::ERASURE, "{}", path.name);
+            assert_eq!(has_released(&group), level == old_levels::ERASURE, "{}", path.name);
         }
     }
 }

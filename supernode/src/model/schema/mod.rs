@@ -1,17 +1,13 @@
-//! The tables of the names group, and the reasons for their design.
+//! The tables of the names group, and the reasons for their design. `upgrade/migrations.rs` adds those of later levels,
+//! mostly from the SQL files in this folder.
 //!
 //! Tables are STRICT. They have only the indices that requests need, because each index adds cost to every publication.
 //! Times that affect decisions are in cluster time. Columns named `*_wall_millis` are for display only. States are
 //! stored as the codes of `common::lifecycle`. No column holds a map or a float, because members compare their tables
 //! byte by byte.
 
-use consensus::{FeatureLevel, level_of_tables};
 use rusqlite::Connection;
 use service::row::{self, sql, unreadable};
-
-use crate::model::levels;
-use crate::model::names::past_imports;
-use crate::model::trash::trashed_keys;
 
 /// The schema version of the first feature level, stored in the database (P12). Later changes are identified by feature
 /// levels.
@@ -216,205 +212,35 @@ CREATE TABLE uploads_lost (
 ) STRICT;
 ";
 
-/// Added by [`levels::INLINE_FILES`]: the content of inline files.
-const CONTENTS: &str = "
-CREATE TABLE contents (
-    version_id INTEGER PRIMARY KEY,
-    content BLOB NOT NULL
-) STRICT;
-";
-
 /// How many name changes are kept. A search index that is further behind is rebuilt.
 pub(crate) const NAME_CHANGES_KEPT: u32 = if cfg!(test) { 256 } else { 1 << 16 };
-
-/// Added by [`levels::SEARCH_INDEX`]: a log of recent changes to `files`. Rows of `files` are only
-/// inserted and deleted, never updated.
-fn create_name_changes(connection: &Connection) -> rusqlite::Result<()> {
-    connection.execute_batch(
-        "CREATE TABLE name_changes (
-             sequence INTEGER PRIMARY KEY,
-             directory_id INTEGER NOT NULL,
-             name TEXT NOT NULL
-         ) STRICT;
-         INSERT INTO name_changes (directory_id, name) VALUES (0, '');",
-    )?;
-    log_name_changes(connection, "file_added AFTER INSERT ON files", "new.directory_id, new.name")?;
-    log_name_changes(connection, "file_removed AFTER DELETE ON files", "old.directory_id, old.name")
-}
-
-/// Added by [`levels::BROWSING`]: the log also records the names of directories, except in `/` and in the trash. It
-/// starts anew, so that search indexes that lack earlier changes to directories are rebuilt.
-fn log_directory_names(connection: &Connection) -> rusqlite::Result<()> {
-    connection.execute("INSERT INTO name_changes (directory_id, name) VALUES (0, '')", [])?;
-    connection.execute("DELETE FROM name_changes WHERE sequence < (SELECT max(sequence) FROM name_changes)", [])?;
-    [
-        ("directory_name_added AFTER INSERT", "new"),
-        ("directory_name_removed AFTER DELETE", "old"),
-        ("directory_moved_from AFTER UPDATE OF parent_id, name", "old"),
-        ("directory_moved_to AFTER UPDATE OF parent_id, name", "new"),
-    ]
-    .iter()
-    .try_for_each(|(event, row)| {
-        let trigger = format!("{event} ON directories WHEN {row}.parent_id > {TRASH}");
-        log_name_changes(connection, &trigger, &format!("{row}.parent_id, {row}.name || '/'"))
-    })
-}
-
-fn log_name_changes(connection: &Connection, trigger: &str, values: &str) -> rusqlite::Result<()> {
-    connection.execute_batch(&format!(
-        "CREATE TRIGGER {trigger} BEGIN
-                 INSERT INTO name_changes (directory_id, name) VALUES ({values});
-                 DELETE FROM name_changes WHERE sequence = (SELECT max(sequence) FROM name_changes) - {NAME_CHANGES_KEPT};
-             END"
-    ))
-}
-
-/// Added by [`levels::INLINE_MOVES`]: the uploads that move content from `contents` to clusters.
-const MOVES: &str = "
-CREATE TABLE moves (
-    version_id INTEGER PRIMARY KEY,
-    upload_id INTEGER NOT NULL UNIQUE,
-    finished INTEGER NOT NULL
-) STRICT;
-CREATE INDEX moves_unfinished ON moves (version_id) WHERE finished = 0;
-";
-
-/// Added by [`levels::TRASH_PARTS`]: maps a directory in the trash (`original_id`) to a new directory at the original
-/// path. Restoring an entry of the trashed directory creates the new directory.
-const RECREATED: &str = "
-CREATE TABLE recreated_directories (
-    original_id INTEGER PRIMARY KEY,
-    directory_id INTEGER NOT NULL
-) STRICT;
-CREATE TRIGGER directory_removed AFTER DELETE ON directories BEGIN
-    DELETE FROM recreated_directories WHERE original_id = old.directory_id;
-END;
-";
-
-/// Part of [`levels::STABLE_KEYS`]: sets `MetadataList.explicit` for the directories without files. S3 leaves no such
-/// directory behind, so a user has created or emptied it by path.
-const EXPLICIT_DIRECTORIES: &str =
-    "UPDATE directories SET metadata = x'2001' WHERE files_below = 0 AND metadata = x'';";
-
-/// Migrates the tables from the previous level to `to`.
-pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Result<()> {
-    match to {
-        levels::INLINE_FILES => connection.execute_batch(CONTENTS).and_then(|()| create_name_changes(connection)),
-        levels::INLINE_MOVES => connection.execute_batch(MOVES),
-        levels::TRASH_PARTS => connection.execute_batch(RECREATED),
-        levels::SHARING => connection.execute_batch(include_str!("access.sql")),
-        levels::REPLICATION => {
-            connection.execute_batch(concat!(include_str!("replication.sql"), include_str!("backups.sql")))
-        }
-        levels::SHARE_LINKS => connection.execute_batch(concat!(
-            include_str!("shares.sql"),
-            include_str!("restrictions.sql"),
-            include_str!("upload_progress.sql")
-        )),
-        levels::KV_STORES => connection.execute_batch(include_str!("stores.sql")),
-        levels::CLUSTER_LINKS => connection.execute_batch(include_str!("cluster_links.sql")),
-        levels::TIERS => connection.execute_batch(include_str!("tiers.sql")),
-        levels::OBJECTS => connection.execute_batch(include_str!("objects.sql")),
-        levels::TRASH_RULES => {
-            connection.execute_batch(include_str!("trash.sql"))?;
-            connection.execute_batch(include_str!("share_targets.sql"))?;
-            connection.execute_batch(EXPLICIT_DIRECTORIES)?;
-            trashed_keys::migrate(connection)
-        }
-        levels::LOST_CONTENT => {
-            connection.execute_batch(include_str!("losses.sql"))?;
-            connection.execute_batch(include_str!("adoptions.sql"))?;
-            connection.execute_batch(include_str!("store_recovery.sql"))?;
-            connection.execute_batch(include_str!("tier_owners.sql"))
-        }
-        levels::MOUNTS => connection.execute_batch(include_str!("mounts.sql")),
-        levels::PUBLIC_READ => connection.execute_batch(include_str!("public.sql")),
-        levels::BROWSING => {
-            connection.execute_batch(include_str!("credentials.sql"))?;
-            connection.execute_batch(include_str!("marker_totals.sql"))?;
-            connection.execute_batch(include_str!("path_locks.sql"))?;
-            connection.execute_batch(include_str!("sso.sql"))?;
-            log_directory_names(connection)
-        }
-        levels::SNAPSHOTS => connection.execute_batch(include_str!("snapshots.sql")),
-        levels::SAFEGUARDS => {
-            connection.execute_batch(include_str!("file_names.sql"))?;
-            connection.execute_batch(include_str!("share_conditions.sql"))?;
-            connection.execute_batch(include_str!("read_locks.sql"))?;
-            connection.execute_batch(include_str!("delegations.sql"))?;
-            connection.execute_batch(include_str!("safeguard.sql"))?;
-            connection.execute_batch(include_str!("patches.sql"))?;
-            connection.execute_batch(include_str!("dropped_stores.sql"))
-        }
-        levels::SETTINGS => connection.execute_batch(concat!(
-            include_str!("settings.sql"),
-            include_str!("space.sql"),
-            include_str!("unsent_paths.sql"),
-            include_str!("patch_blobs.sql")
-        )),
-        levels::PURGE_RULES => {
-            connection.execute_batch(include_str!("audit_users.sql"))?;
-            connection.execute_batch(include_str!("change_times.sql"))?;
-            connection.execute_batch(include_str!("key_ages.sql"))?;
-            create_past_imports(connection)?;
-            connection.execute_batch(include_str!("entry_grants.sql"))?;
-            connection.execute_batch(include_str!("purge_rules.sql"))?;
-            connection.execute_batch(include_str!("restores.sql"))?;
-            connection.execute_batch(include_str!("saves.sql"))
-        }
-        _ => Ok(()),
-    }
-}
-
-fn create_past_imports(connection: &Connection) -> rusqlite::Result<()> {
-    connection.execute_batch(include_str!("past_imports.sql"))?;
-    past_imports::migrate(connection)
-}
-
-/// Completes the table `past_imports` in a private copy of the tables, as an upgrade would. For `dbfs salvage`.
-///
-/// # Errors
-/// A row is unreadable.
-pub fn add_past_imports(copy: &Connection) -> rusqlite::Result<()> {
-    let level = level_of_tables(copy)?;
-    if level < levels::SAFEGUARDS {
-        return Ok(());
-    }
-    if level < levels::PAST_IMPORTS {
-        create_past_imports(copy)?;
-    }
-    while past_imports::is_scanning(copy)? {
-        past_imports::continue_scan(copy)?;
-    }
-    Ok(())
-}
 
 /// For the tables that are created on first use.
 pub(crate) fn has_table(connection: &Connection, name: &str) -> rusqlite::Result<bool> {
     row::one(connection, "SELECT EXISTS (SELECT 1 FROM sqlite_schema WHERE name = ?1)", [name])
 }
 
-/// Creates the tables of the CA and the machines. Needs [`levels::SAFEGUARDS`].
+/// Creates the tables of the CA and the machines. Needs feature level `SAFEGUARDS`.
 pub(crate) fn create_machine_tables(connection: &Connection) -> rusqlite::Result<()> {
     connection.execute_batch(include_str!("machines.sql"))
 }
 
-/// Creates the tables of the change feeds. Needs [`levels::SAFEGUARDS`].
+/// Creates the tables of the change feeds. Needs feature level `SAFEGUARDS`.
 pub(crate) fn create_change_tables(connection: &Connection) -> rusqlite::Result<()> {
     connection.execute_batch(include_str!("changes.sql"))
 }
 
-/// Needs [`levels::SAFEGUARDS`].
+/// Needs feature level `SAFEGUARDS`.
 pub(crate) fn create_share_pauses(connection: &Connection) -> rusqlite::Result<()> {
     connection.execute_batch(include_str!("share_pauses.sql"))
 }
 
-/// Creates the tables of the webhooks. Needs [`levels::SAFEGUARDS`].
+/// Creates the tables of the webhooks. Needs feature level `SAFEGUARDS`.
 pub(crate) fn create_webhook_tables(connection: &Connection) -> rusqlite::Result<()> {
     connection.execute_batch(include_str!("webhooks.sql"))
 }
 
-/// Needs [`levels::SAFEGUARDS`].
+/// Needs feature level `SAFEGUARDS`.
 pub(crate) fn create_imported_history(connection: &Connection) -> rusqlite::Result<()> {
     connection.execute_batch(include_str!("imported.sql"))
 }
@@ -427,20 +253,6 @@ pub(crate) fn create(connection: &Connection) -> rusqlite::Result<()> {
     connection.execute("INSERT INTO counters (name, value) VALUES ('directory', ?1)", [sql(DIRECTORY_IDS_RESERVED)])?;
     connection.execute("INSERT INTO names_schema (only, version) VALUES (1, ?1)", [SCHEMA_VERSION])?;
     Ok(())
-}
-
-/// Migrates tables that belong to no group from the level `from` up to `to`.
-#[cfg(test)]
-pub(crate) fn raise_level(connection: &Connection, from: FeatureLevel, to: FeatureLevel) -> rusqlite::Result<()> {
-    (from.get() + 1..=to.get()).try_for_each(|level| migrate(connection, FeatureLevel::new(level)))?;
-    consensus::set_level_of_tables(connection, to)
-}
-
-/// Like [`create`], but at the feature level `level`.
-#[cfg(test)]
-pub(crate) fn create_at(connection: &Connection, level: FeatureLevel) -> rusqlite::Result<()> {
-    create(connection)?;
-    raise_level(connection, FeatureLevel::FIRST, level)
 }
 
 /// Checks that this build can read the tables.

@@ -1,5 +1,5 @@
-//! Recent changes to names, which the search index reads to catch up. Triggers in `model/schema/mod.rs` write these
-//! rows.
+//! Recent changes to names, which the search index reads to catch up. Triggers write these rows
+//! (`upgrade/migrations.rs`).
 
 use common::ids::DirectoryId;
 use rusqlite::Connection;

@@ -10,15 +10,15 @@ use rusqlite::Connection;
 use service::row::{self, TableRow, sql};
 
 use crate::core::node::NameIn;
-use crate::model::added::AddedAt;
-use crate::model::levels;
 use crate::model::snapshots::saved::{self, Saved};
 use crate::model::snapshots::snapshot::{self, Snapshot};
 use crate::model::trash::trash_item;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::edited;
 use crate::model::versions::version::{self, Version};
 
-const TABLES: AddedAt = AddedAt(levels::SNAPSHOTS);
+const TABLES: AddedAt = AddedAt(old_levels::SNAPSHOTS);
 
 /// Keeps `row`, which is due for release, if a snapshot has it. Works at every feature level.
 pub(crate) fn hold(tables: &Connection, row: &Version) -> rusqlite::Result<bool> {

@@ -7,15 +7,15 @@ use rusqlite::Connection;
 use service::row::{self, sql};
 
 use crate::core::node::NameIn;
-use crate::model::added::AddedAt;
-use crate::model::levels;
 use crate::model::names::subtree_totals::PATH_DEPTH_MAX;
 use crate::model::snapshots::held;
 use crate::model::snapshots::saved::{self, Saved};
 use crate::model::snapshots::snapshot::{self, Snapshot, View};
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version::Version;
 
-const TABLES: AddedAt = AddedAt(levels::SNAPSHOTS);
+const TABLES: AddedAt = AddedAt(old_levels::SNAPSHOTS);
 
 /// Calls `select` for each saved entry of `version` and each snapshot that it serves, newest first, until it returns a
 /// value.

@@ -9,16 +9,17 @@ use rusqlite::Connection;
 use service::row::{self, Encoded, TableRow, sql};
 
 use crate::core::node::{Content, NameIn};
-use crate::model::added::AddedAt;
+use crate::model::command_cache;
 use crate::model::names::linked;
 use crate::model::schema::TRASH;
 use crate::model::snapshots::saved::{Saved, previous};
 use crate::model::snapshots::snapshot::{self, View};
 use crate::model::snapshots::view::Named;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version;
-use crate::model::{command_cache, levels};
 
-const TABLES: AddedAt = AddedAt(levels::SNAPSHOTS);
+const TABLES: AddedAt = AddedAt(old_levels::SNAPSHOTS);
 
 /// Saves a directory and its ancestors. Returns its bucket and that bucket's newest snapshot.
 pub(crate) fn directory(tables: &Connection, mut id: DirectoryId) -> rusqlite::Result<Option<(BucketId, u64)>> {

@@ -9,10 +9,10 @@ use rusqlite::Connection;
 use service::row::{self, Encoded, sql};
 
 use crate::core::node::NameIn;
-use crate::model::added::AddedAt;
-use crate::model::levels;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::SNAPSHOTS);
+const TABLES: AddedAt = AddedAt(old_levels::SNAPSHOTS);
 
 service::row! {
     #[derive(Clone, Debug)]

@@ -5,10 +5,11 @@ use common::time::ClusterTime;
 use rusqlite::Connection;
 use service::row::{self, NUMBER_MAX, TableRow, sql};
 
-use crate::model::added::AddedAt;
-use crate::model::{command_cache, counter, levels};
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
+use crate::model::{command_cache, counter};
 
-const TABLES: AddedAt = AddedAt(levels::SNAPSHOTS);
+const TABLES: AddedAt = AddedAt(old_levels::SNAPSHOTS);
 
 /// The highest [`Snapshot::slot`]. The live tree has slot 0.
 pub(crate) const SLOT_MAX: u32 = 1023;

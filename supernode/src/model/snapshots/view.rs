@@ -9,14 +9,15 @@ use service::row::{self, Encoded, sql};
 
 use crate::core::bound::Bound;
 use crate::core::node::Content;
+use crate::model::command_cache;
 use crate::model::names::change_time::{self, DirectoryInode, OTHER_MOUNT};
 use crate::model::names::parent;
 use crate::model::names::subtree_totals::{self, PATH_DEPTH_MAX};
 use crate::model::schema::{ROOT, TRASH};
 use crate::model::snapshots::saved;
 use crate::model::snapshots::snapshot::View;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version::{self, Version};
-use crate::model::{command_cache, levels};
 
 /// What a name in a directory stands for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -134,7 +135,7 @@ impl View {
 
     /// The name of the marker of `directory`, if it has one and the feature level hides markers.
     pub(crate) fn marker_name(self, tables: &Connection, directory: DirectoryId) -> rusqlite::Result<Option<String>> {
-        if level_of_tables(tables)? < levels::STABLE_KEYS {
+        if level_of_tables(tables)? < old_levels::STABLE_KEYS {
             return Ok(None);
         }
         let Some((name, id)) = self.find_alias(tables, directory, "")? else { return Ok(None) };

@@ -14,7 +14,7 @@ use crate::model::names::tree::{self, PathLookup};
 use crate::model::snapshots::saved;
 use crate::model::snapshots::snapshot::{self, Snapshot, View};
 
-/// The snapshots of `bucket`, or none if `caller` may not list them. Works at every feature level.
+/// The snapshots of `bucket`, or none if `caller` may not list them.
 pub(crate) fn visible(tables: &Connection, caller: Caller, bucket: &Bucket) -> Result<Vec<Snapshot>, ApplyError> {
     let snapshots = snapshot::of_bucket(tables, bucket.id)?;
     let rights = || rules::rights(tables, caller.with_public(false), &path_in(bucket, "")?).map_err(ApplyError::from);

@@ -10,9 +10,9 @@ use consensus::level_of_tables;
 use rusqlite::Connection;
 use service::row::{self, sql};
 
-use crate::model::levels;
 use crate::model::safeguard::{self, Target};
 use crate::model::trash::trash_item::{self, Item};
+use crate::model::upgrade::old_levels;
 
 /// An item is postponed by its trash period, within these bounds.
 const PERIOD_MILLIS_MIN: u64 = 1000;
@@ -58,7 +58,7 @@ pub(super) fn postpone(tables: &Connection, item: &Item, now: ClusterTime) -> ru
 }
 
 fn postponed_by(tables: &Connection, item: &Item) -> rusqlite::Result<Option<u64>> {
-    if item.is_deleted_permanently() || level_of_tables(tables)? < levels::SAFEGUARDS {
+    if item.is_deleted_permanently() || level_of_tables(tables)? < old_levels::SAFEGUARDS {
         return Ok(None);
     }
     row::first(tables, "SELECT period_millis FROM postponed_trash WHERE trash_id = ?1", [sql(item.id)])

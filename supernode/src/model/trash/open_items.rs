@@ -10,9 +10,9 @@ use common::time::ClusterTime;
 use rusqlite::Connection;
 use service::row::sql;
 
-use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
 use crate::model::levels;
+use crate::model::upgrade::added::AddedAt;
 
 const TABLES: AddedAt = AddedAt(levels::PURGE_RULES);
 

@@ -18,7 +18,6 @@ use service::row::{self, TableRow, sql};
 
 use crate::core::node::Content;
 use crate::model::access::user;
-use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::audit_record::{add_caller, event, store};
 use crate::model::buckets::bucket::{self, Bucket};
@@ -31,9 +30,11 @@ use crate::model::trash::purger::{Demand, Purger, Scope};
 use crate::model::trash::trash_item::{self, Item};
 use crate::model::trash::work::Work;
 use crate::model::trash::{series, spare};
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version;
 
-const TABLES: AddedAt = AddedAt(levels::TRASH_RULES);
+const TABLES: AddedAt = AddedAt(old_levels::TRASH_RULES);
 const SCOPES: AddedAt = AddedAt(levels::PURGE_RULES);
 
 /// Maximum number of rows that one write purges.
@@ -199,7 +200,7 @@ impl<'a> Purge<'a> {
             _ if missing == 0 => Vec::new(),
             Limit::Entries => return Ok(Vec::from_iter(self.can_free_entries(0)?.then_some(bucket.id))),
             Limit::Disks { .. } => return Ok(Vec::from_iter(may_purge(tables, bucket)?.then_some(bucket.id))),
-            Limit::OwnerQuota if level_of_tables(tables)? < levels::SPACE_RULES => {
+            Limit::OwnerQuota if level_of_tables(tables)? < old_levels::SPACE_RULES => {
                 bucket::of_owner(tables, bucket.owner)?
             }
             Limit::BucketQuota | Limit::OwnerQuota => vec![bucket.clone()],
@@ -244,7 +245,7 @@ fn excess(at: ApplyContext<'_>, bucket: &Bucket, limit: Limit) -> rusqlite::Resu
 }
 
 fn may_purge(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<bool> {
-    Ok(level_of_tables(tables)? >= levels::SPACE_RULES
+    Ok(level_of_tables(tables)? >= old_levels::SPACE_RULES
         && usage::may_purge_some(tables, bucket.id, &settings::of_bucket(tables, bucket.id)?)?)
 }
 

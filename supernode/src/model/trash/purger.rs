@@ -23,6 +23,7 @@ use crate::model::names::subtree_totals;
 use crate::model::safeguard::{self, Target};
 use crate::model::trash::trash_item::{self, Item};
 use crate::model::trash::{open_items, spare};
+use crate::model::upgrade::old_levels;
 use crate::model::versions::{edited, version};
 
 /// The number of items that a sum reads first. Each further round reads four times as many.
@@ -121,11 +122,11 @@ impl Purger<'_> {
         let mut of_owner = owner.quota(demand.reserved_bytes);
         let mut of_bucket = Quota::new(details.quota_bytes, details.used_bytes, 0);
         let needed = of_owner.excess(demand.size_bytes).max(of_bucket.excess(demand.size_bytes));
-        if of_owner.is_limited() && level_of_tables(self.tables)? >= levels::TRASH_RULES {
+        if of_owner.is_limited() && level_of_tables(self.tables)? >= old_levels::TRASH_RULES {
             let usage = self.narrow(usage::of_owner_for(self.tables, bucket)?, needed)?;
             of_owner = of_owner.with_usage(quota::Scope::Owner, usage);
         }
-        if of_bucket.is_limited() && level_of_tables(self.tables)? >= levels::TRASH_RULES {
+        if of_bucket.is_limited() && level_of_tables(self.tables)? >= old_levels::TRASH_RULES {
             let usage = self.narrow(usage::of_bucket(self.tables, bucket)?, needed)?;
             of_bucket = of_bucket.with_usage(quota::Scope::Bucket, usage);
         }

@@ -8,14 +8,14 @@ use common::time::ClusterTime;
 use rusqlite::Connection;
 use service::row::{self, NUMBER_MAX, TableRow, sql};
 
-use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::settings;
-use crate::model::levels;
 use crate::model::trash::trash_item;
 use crate::model::trash::work::Work;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::TRASH_RULES);
+const TABLES: AddedAt = AddedAt(old_levels::TRASH_RULES);
 
 /// Maximum number of items that the change of the period updates. `ExpireTrash` updates the others.
 const ROWS_PER_CHANGE_MAX: u32 = if cfg!(test) { 8 } else { 1000 };

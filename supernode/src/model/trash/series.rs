@@ -17,7 +17,6 @@ use rusqlite::Connection;
 use service::row::{self, NUMBER_MAX, TableRow, sql};
 
 use crate::core::node::Content;
-use crate::model::added::AddedAt;
 use crate::model::levels;
 use crate::model::names::former::{DeletionPoint, Start};
 use crate::model::names::history::{self, Record, SelectedVersion};
@@ -26,6 +25,7 @@ use crate::model::names::{subtree_totals, tree};
 use crate::model::schema::ROOT;
 use crate::model::trash::spare;
 use crate::model::trash::trash_item::Item;
+use crate::model::upgrade::added::AddedAt;
 
 const TABLES: AddedAt = AddedAt(levels::FULL_RESTORES);
 const PAUSE_MAX: Duration = Duration::from_secs(60);

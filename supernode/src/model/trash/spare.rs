@@ -8,13 +8,13 @@ use common::ids::{BucketId, VersionId};
 use rusqlite::Connection;
 use service::row::{self, sql};
 
-use crate::model::added::AddedAt;
-use crate::model::levels;
 use crate::model::snapshots::{saved, snapshot};
 use crate::model::trash::trash_item::{self, Item};
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::{edited, version};
 
-const TABLES: AddedAt = AddedAt(levels::SPACE_RULES);
+const TABLES: AddedAt = AddedAt(old_levels::SPACE_RULES);
 
 /// Call this when the version `id` has entered the trash of `bucket`.
 pub(in crate::model) fn offer(

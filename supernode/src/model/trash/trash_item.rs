@@ -11,10 +11,11 @@ use rusqlite::Connection;
 use service::row::{self, NUMBER_MAX, TableRow, sql, unreadable};
 
 use crate::core::node::Content;
+use crate::model::counter;
 use crate::model::names::tree;
 use crate::model::schema::TRASH;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version;
-use crate::model::{counter, levels};
 
 service::row! {
     #[derive(Clone, Debug)]
@@ -186,7 +187,7 @@ pub(crate) fn oldest_after(connection: &Connection, bucket: BucketId, after: u64
 
 /// Makes the item due at `now`, in a way that no hold can reverse.
 pub(crate) fn delete_permanently(connection: &Connection, trash_id: u64, now: ClusterTime) -> rusqlite::Result<()> {
-    if level_of_tables(connection)? >= levels::SAFEGUARDS {
+    if level_of_tables(connection)? >= old_levels::SAFEGUARDS {
         row::execute(connection, "UPDATE trash SET path = '' WHERE trash_id = ?1", [sql(trash_id)])?;
     }
     set_due(connection, trash_id, now)

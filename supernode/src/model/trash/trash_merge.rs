@@ -16,15 +16,16 @@ use service::row::{self, sql};
 
 use crate::core::node::{Content, NameIn};
 use crate::core::refusal::Refusal;
-use crate::model::added::AddedAt;
 use crate::model::apply_context::ApplyContext;
 use crate::model::levels;
 use crate::model::names::{inode, slot, tree};
 use crate::model::schema::TRASH;
 use crate::model::trash::trash_part::{self, Part};
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version;
 
-const TABLES: AddedAt = AddedAt(levels::TRASH_PARTS);
+const TABLES: AddedAt = AddedAt(old_levels::TRASH_PARTS);
 
 /// The maximum number of entries that one merge reads and moves.
 const ENTRIES_MAX: usize = if cfg!(test) { 20 } else { 10_000 };
@@ -104,7 +105,7 @@ impl Merge {
     /// Moves the entries and removes the recreated directory, which frees its name.
     pub(in crate::model) fn run(self, at: ApplyContext<'_>, wall_millis: u64) -> rusqlite::Result<()> {
         let connection = at.tables;
-        let keeps_keys = level_of_tables(connection)? >= levels::STABLE_KEYS;
+        let keeps_keys = level_of_tables(connection)? >= old_levels::STABLE_KEYS;
         for (Part { parent, name, content }, into) in self.moves {
             inode::touch(at, into, wall_millis)?;
             match content {
@@ -138,7 +139,7 @@ impl Merge {
 /// because the object gets an alias.
 fn existing_entry(connection: &Connection, directory: DirectoryId, entry: &Part) -> rusqlite::Result<Option<Content>> {
     let named = trash_part::entry(connection, directory, &entry.name)?;
-    if level_of_tables(connection)? < levels::STABLE_KEYS {
+    if level_of_tables(connection)? < old_levels::STABLE_KEYS {
         return Ok(named);
     }
     let is_object = |id| version::referenced(connection, id).map(|row| row.is_object());

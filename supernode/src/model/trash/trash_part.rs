@@ -7,9 +7,9 @@ use rusqlite::Connection;
 use service::row::{self, sql};
 
 use crate::core::node::Content;
-use crate::model::levels;
 use crate::model::names::tree;
 use crate::model::trash::trash_item::Item;
+use crate::model::upgrade::old_levels;
 
 /// A file or directory inside a deleted directory.
 #[derive(Clone, Debug)]
@@ -22,7 +22,7 @@ pub(crate) struct Part {
 /// Returns the part of `item` that was at `path`. Returns `None` unless `item` is a directory that was an ancestor of
 /// `path` and contains that entry.
 pub(crate) fn find(connection: &Connection, item: &Item, path: &RemotePath) -> rusqlite::Result<Option<Part>> {
-    if level_of_tables(connection)? < levels::TRASH_PARTS {
+    if level_of_tables(connection)? < old_levels::TRASH_PARTS {
         return Ok(None);
     }
     let Content::Directory(mut parent) = item.content()? else {

@@ -6,14 +6,14 @@ use service::row::{self, FromRow};
 
 /// The tables of a level. The methods are those of [`service::row`].
 #[derive(Clone, Copy)]
-pub(super) struct AddedAt(pub(super) FeatureLevel);
+pub(in crate::model) struct AddedAt(pub(in crate::model) FeatureLevel);
 
 impl AddedAt {
-    pub(super) fn exist(self, tables: &Connection) -> rusqlite::Result<bool> {
+    pub(in crate::model) fn exist(self, tables: &Connection) -> rusqlite::Result<bool> {
         Ok(level_of_tables(tables)? >= self.0)
     }
 
-    pub(super) fn first<R: FromRow>(
+    pub(in crate::model) fn first<R: FromRow>(
         self,
         tables: &Connection,
         query: &str,
@@ -23,7 +23,7 @@ impl AddedAt {
     }
 
     /// For a count, a sum or `EXISTS`, whose result is the default without the tables.
-    pub(super) fn one<R: FromRow + Default>(
+    pub(in crate::model) fn one<R: FromRow + Default>(
         self,
         tables: &Connection,
         query: &str,
@@ -32,7 +32,7 @@ impl AddedAt {
         if self.exist(tables)? { row::one(tables, query, parameters) } else { Ok(R::default()) }
     }
 
-    pub(super) fn all<R: FromRow>(
+    pub(in crate::model) fn all<R: FromRow>(
         self,
         tables: &Connection,
         query: &str,
@@ -42,7 +42,12 @@ impl AddedAt {
     }
 
     /// Does nothing without the tables, so use it to insert only rows that may be absent.
-    pub(super) fn execute(self, tables: &Connection, statement: &str, parameters: impl Params) -> rusqlite::Result<()> {
+    pub(in crate::model) fn execute(
+        self,
+        tables: &Connection,
+        statement: &str,
+        parameters: impl Params,
+    ) -> rusqlite::Result<()> {
         if self.exist(tables)? { row::execute(tables, statement, parameters) } else { Ok(()) }
     }
 }

@@ -19,7 +19,7 @@ use crate::core::refusal::Refusal;
 use crate::model::access::user::{self, Opener, UsageDelta};
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::held;
-use crate::model::levels;
+use crate::model::upgrade::old_levels;
 
 /// Longest stored message of a refusal, in bytes.
 const REFUSED_MESSAGE_BYTES_MAX: usize = 512;
@@ -207,7 +207,7 @@ impl End {
         };
         // The version holds the metadata, but the origin that its cluster records also needs the key and the part.
         let needs_origin =
-            matches!(self, End::Published { recorded: false }) && level_of_tables(tables)? >= levels::SAFEGUARDS;
+            matches!(self, End::Published { recorded: false }) && level_of_tables(tables)? >= old_levels::SAFEGUARDS;
         let by_key = session.metadata.0.write.as_ref().filter(|it| it.by_path.is_none() && it.mount.is_none());
         let write = by_key.filter(|_| needs_origin).map(|write| Write {
             key: write.key.clone(),
@@ -359,5 +359,5 @@ pub(crate) fn open_count(connection: &Connection, limit: u64) -> rusqlite::Resul
 
 /// Whether a retry of `session` is refused if its caller may no longer write.
 pub(crate) fn retry_needs_rights(connection: &Connection, session: &UploadSession) -> rusqlite::Result<bool> {
-    Ok(session.state == State::Open && level_of_tables(connection)? >= levels::SHARING)
+    Ok(session.state == State::Open && level_of_tables(connection)? >= old_levels::SHARING)
 }

@@ -15,12 +15,13 @@ use rusqlite::Connection;
 use service::row::{self, Encoded, TableRow, amount, sql};
 
 use crate::core::difference::{Changed, Difference, thinning_period};
-use crate::model::added::AddedAt;
 use crate::model::buckets::bucket;
 use crate::model::levels;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version::{self, Version};
 
-const TABLES: AddedAt = AddedAt(levels::SPACE_RULES);
+const TABLES: AddedAt = AddedAt(old_levels::SPACE_RULES);
 /// At lower levels, a version that is due may be a save.
 const MARKS: AddedAt = AddedAt(levels::KEPT_SAVES);
 

@@ -13,18 +13,18 @@ use rusqlite::Connection;
 use service::row::{self, TableRow, amount, sql};
 
 use crate::core::attributes::origin_of_copy;
-use crate::model::added::AddedAt;
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
-use crate::model::levels;
 use crate::model::patches::member::{self, Member};
 use crate::model::patches::ranges::Span;
 use crate::model::patches::{base, blob};
 use crate::model::snapshots::held;
 use crate::model::trash::trash_item;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version::{self, Version};
 
-const TABLES: AddedAt = AddedAt(levels::OBJECTS);
+const TABLES: AddedAt = AddedAt(old_levels::OBJECTS);
 
 service::row! {
     #[derive(Clone, Copy, Debug)]

@@ -8,13 +8,14 @@ use rusqlite::Connection;
 use service::row::{self, sql};
 
 use crate::core::refusal::Refusal;
-use crate::model::added::AddedAt;
 use crate::model::counter::LOSS_CHANGES;
 use crate::model::error::ApplyError;
 use crate::model::levels;
 use crate::model::snapshots::lost;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::LOST_CONTENT);
+const TABLES: AddedAt = AddedAt(old_levels::LOST_CONTENT);
 
 const EXAMINED_MAX: u32 = 10_000;
 

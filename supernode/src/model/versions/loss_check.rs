@@ -5,11 +5,11 @@ use common::ids::VersionId;
 use rusqlite::Connection;
 use service::row::{self, NUMBER_MAX, sql};
 
-use crate::model::added::AddedAt;
 use crate::model::clusters::cluster::ClusterNumber;
-use crate::model::levels;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 
-const TABLES: AddedAt = AddedAt(levels::LOST_CONTENT);
+const TABLES: AddedAt = AddedAt(old_levels::LOST_CONTENT);
 
 service::row! {
     #[derive(Clone, Copy, Debug)]

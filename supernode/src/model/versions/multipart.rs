@@ -10,15 +10,15 @@ use service::row::{self, Encoded, NUMBER_MAX, TableRow, amount, sql};
 
 use crate::core::metadata::entry_weight;
 use crate::core::refusal::Refusal;
-use crate::model::added::AddedAt;
 use crate::model::buckets::bucket;
 use crate::model::error::ApplyError;
-use crate::model::levels;
 use crate::model::trash::trash_item;
+use crate::model::upgrade::added::AddedAt;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::extents::{self, Extent};
 use crate::model::versions::version;
 
-const TABLES: AddedAt = AddedAt(levels::OBJECTS);
+const TABLES: AddedAt = AddedAt(old_levels::OBJECTS);
 
 service::row! {
     #[derive(Clone, Debug)]

@@ -15,7 +15,6 @@ use crate::model::access::past::PastRights;
 use crate::model::access::rules::{self, Permit};
 use crate::model::buckets::bucket;
 use crate::model::error::ApplyError;
-use crate::model::levels;
 use crate::model::names::entry::{self, Entry};
 use crate::model::names::slot::Slot;
 use crate::model::names::tree::{self, PathLookup};
@@ -23,6 +22,7 @@ use crate::model::names::{history, inode, real_key};
 use crate::model::patches::superseded::{self, Reach};
 use crate::model::patches::{base, member};
 use crate::model::trash::trash_item;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::locate::{ContentLocation, Located, Reading};
 use crate::model::versions::loss;
 use crate::model::versions::version::{self, Version};
@@ -172,7 +172,7 @@ fn is_aliased(
     path: &RemotePath,
     wanted: VersionId,
 ) -> rusqlite::Result<bool> {
-    Ok(level_of_tables(connection)? >= levels::SAFEGUARDS
+    Ok(level_of_tables(connection)? >= old_levels::SAFEGUARDS
         && Slot::of_key(connection, &permit.bucket, &key_of_path(path))?.current == Some(wanted))
 }
 

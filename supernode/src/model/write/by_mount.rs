@@ -13,6 +13,7 @@ use crate::model::levels;
 use crate::model::mounts::{lease, lock, read_lock, registration};
 use crate::model::names::inode;
 use crate::model::names::tree::PathLookup;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version::Version;
 use crate::model::write::author::Authorized;
 use crate::model::write::editor::Disposal;
@@ -42,7 +43,7 @@ impl Authorized<'_> {
             disposal.is_intermediate |= row.id.get() == continued && !self.is_last_versioned(row);
             if disposal.is_intermediate && row.id.get() == discard_version {
                 disposal.discarded = Some(row.id);
-                disposal.is_shared = level >= levels::SAFEGUARDS && self.other_mount_may_need(row)?;
+                disposal.is_shared = level >= old_levels::SAFEGUARDS && self.other_mount_may_need(row)?;
             }
         }
         Ok(disposal)
@@ -69,7 +70,7 @@ impl Authorized<'_> {
             return Ok(true);
         }
         let Some(row) = self.file()? else { return Ok(false) };
-        let accepts_equal_content = level_of_tables(self.at.tables)? < levels::SAFEGUARDS;
+        let accepts_equal_content = level_of_tables(self.at.tables)? < old_levels::SAFEGUARDS;
         Ok(self.may_compare(row)
             && inode::of_version(row).number == number
             && ((accepts_equal_content && row.digest == digest) || row.has_digest(&target.if_digest)))

@@ -19,7 +19,6 @@ use crate::core::node::Content;
 use crate::core::refusal::Refusal;
 use crate::model::delegations;
 use crate::model::error::ApplyError;
-use crate::model::levels;
 use crate::model::names::former::{self, DeletionPoint, Departure, Start};
 use crate::model::names::history::SelectedVersion;
 use crate::model::names::slot::{self, Slot};
@@ -27,6 +26,7 @@ use crate::model::names::{arrival, below, subtree_totals, tree};
 use crate::model::trash::series::{self, Channel, Deleter};
 use crate::model::trash::trash_item::{self, Origin, TrashRetention};
 use crate::model::trash::trash_part::{self, Part};
+use crate::model::upgrade::old_levels;
 use crate::model::write::editor::Editor;
 use crate::model::write::saves::Moves;
 
@@ -190,7 +190,7 @@ impl Editor<'_> {
         if id != self.bucket.directory {
             return Ok(());
         }
-        if level_of_tables(self.at.tables)? < levels::SHARING {
+        if level_of_tables(self.at.tables)? < old_levels::SHARING {
             let message = format!("{path} is a bucket, which stays as long as its user");
             return Err(Refusal::invalid(ErrorCode::Bucket, message).hint("delete what is in it").into());
         }

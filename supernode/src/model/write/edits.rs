@@ -14,6 +14,7 @@ use crate::model::clusters::location;
 use crate::model::levels;
 use crate::model::names::inode;
 use crate::model::patches::cost;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::edited::{self, Succession};
 use crate::model::versions::references;
 use crate::model::versions::version::{self, Version};
@@ -45,7 +46,7 @@ impl<'a> Basis<'a> {
         replaced: VersionId,
         target: Option<&wire::Target>,
     ) -> rusqlite::Result<Option<Difference>> {
-        if (matches!(self, Self::Nothing) && target.is_none()) || level_of_tables(tables)? < levels::SPACE_RULES {
+        if (matches!(self, Self::Nothing) && target.is_none()) || level_of_tables(tables)? < old_levels::SPACE_RULES {
             return Ok(None);
         }
         let old = version::referenced(tables, replaced)?;
@@ -93,7 +94,7 @@ impl Authorized<'_> {
         if is_update && let Some(expected) = Basis::Expected.compare(tables, old.id, None)? {
             return Ok(Some(expected));
         }
-        let is_edit = level_of_tables(tables)? >= levels::SPACE_RULES
+        let is_edit = level_of_tables(tables)? >= old_levels::SPACE_RULES
             && (is_update || Basis::Nothing.compare(tables, old.id, target)?.is_some());
         Ok(is_edit
             .then(|| Difference { changed: Changed::of(std::iter::once(0..CHUNK_BYTES_MAX)), is_in_place: false }))

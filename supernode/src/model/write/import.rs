@@ -13,14 +13,15 @@ use proto::objects::{NULL_VERSION, key_digest};
 
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
+use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::names::history::{self, Record, SelectedVersion};
 use crate::model::names::slot::Slot;
 use crate::model::names::{past_imports, version_id};
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version::Version;
 use crate::model::write::author::Authorized;
 use crate::model::write::editor::Editor;
-use crate::model::{counter, levels};
 
 /// New versions skip the imported ids up to this number, which another young DBFS would often share with this one.
 /// A new leader examines every skipped id, so the bound must be low.
@@ -155,7 +156,7 @@ impl Editor<'_> {
 
     /// Whether an adopted version keeps the `origin` that its cluster has reported.
     pub(crate) fn may_reinstate(&self, origin: &Origin) -> rusqlite::Result<bool> {
-        Ok(origin.validate().is_ok() && level_of_tables(self.at.tables)? >= levels::SAFEGUARDS)
+        Ok(origin.validate().is_ok() && level_of_tables(self.at.tables)? >= old_levels::SAFEGUARDS)
     }
 
     /// Returns the imported version `row` to the place that its time gives it. Returns whether it has become current.

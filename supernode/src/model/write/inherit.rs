@@ -18,6 +18,7 @@ use crate::model::error::ApplyError;
 use crate::model::levels;
 use crate::model::mounts::place;
 use crate::model::names::{inode, tree};
+use crate::model::upgrade::old_levels;
 use crate::model::uploads::session::UploadSession;
 use crate::model::versions::version::{self, Version};
 use crate::model::write::new_version::Admitted;
@@ -98,7 +99,7 @@ impl Admitted<'_> {
     ) -> Result<Encoded<log::MetadataList>, ApplyError> {
         let tables = self.editor.at.tables;
         let mut entries = written.to_vec();
-        if level_of_tables(tables)? >= levels::SAFEGUARDS
+        if level_of_tables(tables)? >= old_levels::SAFEGUARDS
             && let Some(slot) = self.slot().filter(|slot| slot.parents.is_empty())
             && let Some(id) = tree::file(tables, slot.above, &place::require(target.place.as_ref())?.name)?
         {
@@ -136,7 +137,7 @@ impl Admitted<'_> {
     fn keep_access(&self, written: &[log::Metadata], current: &Version) -> Result<Vec<log::Metadata>, ApplyError> {
         let current = &current.metadata.0.entries;
         let level = level_of_tables(self.editor.at.tables)?;
-        let keep = if level >= levels::POSIX_ACCESS { posix::keep_access } else { update::keep_access };
+        let keep = if level >= old_levels::POSIX_ACCESS { posix::keep_access } else { update::keep_access };
         let kept = keep(written, current)?;
         Ok(if level >= levels::KEPT_NT_ACLS { posix::keep_nt_acl(kept, current)? } else { kept })
     }
@@ -167,7 +168,7 @@ impl Admitted<'_> {
         {
             let old = version::referenced(tables, id)?;
             let inheritance = choose(&old);
-            if level_of_tables(tables)? >= levels::SAFEGUARDS {
+            if level_of_tables(tables)? >= old_levels::SAFEGUARDS {
                 if let Some(seen) = inheritance.seen.filter(|_| self.sees_replaced) {
                     entries = self.merge(&entries, seen, &old)?;
                 } else if inheritance.keeps_access {

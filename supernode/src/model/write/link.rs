@@ -11,6 +11,7 @@ use service::row::TableRow;
 use crate::core::node::NameIn;
 use crate::core::publication::Condition;
 use crate::core::refusal::Refusal;
+use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::fields::exists;
 use crate::model::mounts::place;
@@ -18,12 +19,12 @@ use crate::model::names::file_name::{self, FileName, LinkCounter};
 use crate::model::names::slot::Slot;
 use crate::model::names::tree::PathLookup;
 use crate::model::names::{inode, linked};
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version::{self, Version};
 use crate::model::versions::{extents, loss};
 use crate::model::write::author::Authorized;
 use crate::model::write::editor::Disposal;
 use crate::model::write::new_version::NewVersion;
-use crate::model::{counter, levels};
 
 /// A patch copies the extents of a multipart file for each of its names. This bounds that work (P10).
 pub(crate) const EXTENTS_OF_ALL_NAMES_MAX: u32 = 32 * LINKS_MAX;
@@ -123,7 +124,7 @@ impl Authorized<'_> {
             return Ok(None);
         }
         let mut disposal = Disposal { discarded: slot.current, ..Disposal::default() };
-        if level_of_tables(tables)? >= levels::REMOVED_LINKS
+        if level_of_tables(tables)? >= old_levels::REMOVED_LINKS
             && let Some(row) = self.file()?
             && !extents::is_shared(tables, row.id)?
         {

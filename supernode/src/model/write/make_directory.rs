@@ -16,9 +16,9 @@ use crate::core::refusal::Refusal;
 use crate::core::{posix, update};
 use crate::model::buckets::kv_store;
 use crate::model::error::ApplyError;
-use crate::model::levels;
 use crate::model::names::inode;
 use crate::model::names::tree::{self, PathLookup};
+use crate::model::upgrade::old_levels;
 use crate::model::write::author::Authorized;
 use crate::model::write::editor::Editor;
 
@@ -89,7 +89,7 @@ impl Editor<'_> {
             inode::touch_metadata(at, directory, self.wall_millis, modified_nanos)?;
             tree::set_metadata(at.tables, directory, metadata)?;
         }
-        if level_of_tables(at.tables)? >= levels::STABLE_KEYS {
+        if level_of_tables(at.tables)? >= old_levels::STABLE_KEYS {
             (0..created.max(1)).try_fold(directory, |id, _| {
                 tree::make_explicit(at.tables, id)?;
                 tree::parent_of(at.tables, id)
@@ -115,7 +115,7 @@ impl Editor<'_> {
             PathLookup::Directory(id) if self.has_posix_access()? => {
                 posix::keep_directory_access(&written, &stored(id)?)?
             }
-            PathLookup::Directory(id) if level_of_tables(tables)? >= levels::SAFEGUARDS => {
+            PathLookup::Directory(id) if level_of_tables(tables)? >= old_levels::SAFEGUARDS => {
                 update::keep_directory_access(&written, &stored(id)?)?
             }
             _ => written,

@@ -16,12 +16,12 @@ use crate::core::refusal::Refusal;
 use crate::model::access::by_key;
 use crate::model::error::ApplyError;
 use crate::model::fields::check_more_entries;
-use crate::model::levels;
 use crate::model::mounts::lease::Leases;
 use crate::model::names::slot::Slot;
 use crate::model::names::{arrival, version_id};
 use crate::model::patches::blob;
 use crate::model::trash::purger::Demand;
+use crate::model::upgrade::old_levels;
 use crate::model::uploads::session::UploadSession;
 use crate::model::versions::multipart::{self, Multipart};
 use crate::model::versions::version::Version;
@@ -93,7 +93,7 @@ impl<'a> Authorized<'a> {
         self.restrictions()?.check(&self.path, new.size_bytes)?;
         let owner = self.owner()?;
         let reserved_bytes = match new.credit {
-            Credit::Reserved(session) if level_of_tables(tables)? < levels::SHARING => session.reserved_bytes,
+            Credit::Reserved(session) if level_of_tables(tables)? < old_levels::SHARING => session.reserved_bytes,
             Credit::Reserved(session) => session.bytes_reserved_for(owner.id),
             Credit::Nothing | Credit::Parts | Credit::Blob(_) => 0,
         };

@@ -21,6 +21,7 @@ use service::row::{TableRow, unreadable};
 use crate::core::node::NameIn;
 use crate::core::tense::Series;
 use crate::model::access::{rules, share_target, user};
+use crate::model::counter;
 use crate::model::mounts::lease;
 use crate::model::names::former::Past;
 use crate::model::names::history::{self, Record, SelectedVersion};
@@ -29,11 +30,11 @@ use crate::model::names::{arrival, below, change_time, inode, tree};
 use crate::model::safeguard::{self, Target};
 use crate::model::trash::trash_item::{self, Origin, TrashRetention};
 use crate::model::trash::{open_items, spare, trashed_keys};
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version::{self, Version};
 use crate::model::versions::{edited, extents, release};
 use crate::model::write::editor::Editor;
 use crate::model::write::entry_grants::Restored;
-use crate::model::{counter, levels};
 
 /// How long the trash keeps a version that a program still has open.
 const OPEN_KEEP: Duration = Duration::from_secs(24 * 3600);
@@ -152,7 +153,7 @@ impl Editor<'_> {
         }
         let mut copy = Version { id: counter::next_upload_id(self.at.tables)?.version(), ..row.clone() };
         copy.metadata.0.attributes.get_or_insert_default().versioned = is_enabled;
-        if level_of_tables(tables)? >= levels::MOUNTS {
+        if level_of_tables(tables)? >= old_levels::MOUNTS {
             copy.metadata.0.inode = Some(inode::of_version(&row));
         }
         let copy = extents::share(tables, &row, copy)?;

@@ -19,12 +19,12 @@ use crate::model::buckets::restrictions::{self, Restrictions};
 use crate::model::buckets::settings;
 use crate::model::error::ApplyError;
 use crate::model::fields::check_entries;
-use crate::model::levels;
 use crate::model::names::history;
 use crate::model::names::slot::Slot;
 use crate::model::trash::purge::{Cause, Purge};
 use crate::model::trash::purger::Scope;
 use crate::model::trash::trash_item::TrashRetention;
+use crate::model::upgrade::old_levels;
 
 /// The times that the leader has put into a command. A check that writes nothing uses the default.
 #[derive(Clone, Copy, Default)]
@@ -84,11 +84,11 @@ impl<'a> Writer<'a> {
     }
 
     pub(super) fn has_stable_keys(&self) -> rusqlite::Result<bool> {
-        Ok(level_of_tables(self.at.tables)? >= levels::STABLE_KEYS)
+        Ok(level_of_tables(self.at.tables)? >= old_levels::STABLE_KEYS)
     }
 
     pub(super) fn has_posix_access(&self) -> rusqlite::Result<bool> {
-        Ok(level_of_tables(self.at.tables)? >= levels::POSIX_ACCESS)
+        Ok(level_of_tables(self.at.tables)? >= old_levels::POSIX_ACCESS)
     }
 
     pub(super) fn keeps_history(&self) -> bool {

@@ -8,8 +8,8 @@ use super::*;
 use crate::access::tests::shares::link;
 use crate::core::room::Room;
 use crate::model::audit::audit_log;
-use crate::model::levels;
 use crate::model::names::walk::Budget;
+use crate::model::upgrade::old_levels;
 use crate::model::versions::version;
 use crate::mounts::read::space;
 use crate::objects::tests::objects::change;
@@ -194,7 +194,7 @@ fn discarded_version_stays_in_the_trash_only_if_another_mount_may_change_it() {
 
 #[test]
 fn replacements_keep_the_mode_from_the_level_of_safeguards() {
-    for (level, expected) in [(levels::ERASURE, None), (levels::SAFEGUARDS, Some("0700"))] {
+    for (level, expected) in [(old_levels::ERASURE, None), (old_levels::SAFEGUARDS, Some("0700"))] {
         let mut group = TestGroup::at_level(level);
         group.put("ada", "/ada/d/f");
         for path in ["/ada/d", "/ada/d/f"] {

@@ -5,7 +5,7 @@ use proto::objects::v1::change::Action as ObjectAction;
 use proto::objects::v1::{CopyFile, VersioningState};
 
 use super::*;
-use crate::model::levels;
+use crate::model::upgrade::old_levels;
 use crate::objects::tests::objects::change;
 use crate::trash::tests::trash_parts::restore;
 
@@ -85,7 +85,7 @@ fn directory_times_change_with_every_name_within_one_millisecond() {
 
 #[test]
 fn set_time_of_a_directory_lasts_until_its_names_change() {
-    let mut group = TestGroup::at_level(levels::LOST_CONTENT);
+    let mut group = TestGroup::at_level(old_levels::LOST_CONTENT);
     let make = |group: &mut TestGroup, nanos: &str| {
         let metadata = vec![log::Metadata { key: MODIFIED_NANOS.into(), value: nanos.into() }];
         let (caller, path) = (Some(group.caller("ada")), "/ada/d".into());
@@ -101,7 +101,7 @@ fn set_time_of_a_directory_lasts_until_its_names_change() {
     };
     make(&mut group, "-5");
     let versions = [group.put("ada", "/ada/d/f"), group.put("ada", "/ada/d/f")];
-    group.migrate(levels::MOUNTS);
+    group.migrate(old_levels::MOUNTS);
     assert_eq!(group.inode("/ada/d/f").number, 2 * versions[1].get(), "the earlier level stored no inode");
     assert_eq!(group.inode("/ada/d").modified_nanos, -5);
     make(&mut group, "6");

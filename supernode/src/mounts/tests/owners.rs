@@ -6,7 +6,7 @@ use proto::objects::v1::{Change, Unit};
 
 use super::SHARED;
 use crate::machine::fixture::TestGroup;
-use crate::model::levels;
+use crate::model::upgrade::old_levels;
 
 const SHARED_ACL: &str = "u::rw-,u:7:rw-,g::---,m::rw-,o::---";
 
@@ -16,7 +16,9 @@ fn values<const N: usize>(group: &TestGroup, path: &str, keys: [&str; N]) -> [St
 
 #[test]
 fn new_entries_inherit_and_new_content_keeps_the_acl_from_the_level_of_posix_access() {
-    for (level, expected) in [(levels::SAFEGUARDS, ["", "", ""]), (levels::POSIX_ACCESS, ["+5", "+6", SHARED_ACL])] {
+    for (level, expected) in
+        [(old_levels::SAFEGUARDS, ["", "", ""]), (old_levels::POSIX_ACCESS, ["+5", "+6", SHARED_ACL])]
+    {
         let mut group = TestGroup::at_level(level);
         group.put("ada", "/ada/d/old");
         group.set_attributes(SHARED, "/ada/d", &[(UID, "5"), (GID, "6"), (DEFAULT_ACL, SHARED_ACL)], &[]);

@@ -10,7 +10,6 @@ use proto::rights::Rights;
 use proto::webhooks::v1::Rule;
 
 use super::request::Request;
-use crate::buckets;
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
 use crate::model::access::by_key;
@@ -18,6 +17,7 @@ use crate::model::access::revoke_keys::BucketKeys;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::settings::Configuration;
 use crate::model::buckets::update::Update;
+use crate::model::buckets::validate::validate;
 use crate::model::buckets::{create_delete, kv_store};
 use crate::model::error::ApplyError;
 use crate::model::names::{history, past_imports, subtree_totals};
@@ -36,8 +36,7 @@ pub(super) fn create(request: Request<'_>, object_lock: bool) -> Result<Outcome,
     let Request { at, command, change, .. } = request;
     let caller = authorize_bucket_change(request)?;
     let mut config = BucketConfig { object_lock: Some(object_lock), ..BucketConfig::default() };
-    buckets::apply::configure::validate(at, caller, &change.bucket, &mut config, true)?
-        .create(at, command.wall_millis)?;
+    validate(at, caller, &change.bucket, &mut config, true)?.create(at, command.wall_millis)?;
     Ok(Outcome::default())
 }
 

@@ -12,8 +12,9 @@ use super::objects::{change, copy, versioned};
 use crate::core::attributes::DAY_MILLIS;
 use crate::machine::fixture::TestGroup;
 use crate::model::buckets::bucket;
+use crate::model::levels;
 use crate::model::names::past_imports;
-use crate::model::{levels, schema};
+use crate::model::upgrade::migrations;
 use crate::objects::read::{Object, list};
 
 pub(crate) fn origin(id: &str, modified_wall_millis: u64, position: Position) -> Origin {
@@ -253,7 +254,7 @@ fn lifecycle_counts_from_the_midnight_after_the_successor() {
 
 #[test]
 fn upgrade_remembers_earlier_imports_even_if_moved_or_deleted() {
-    let mut group = TestGroup::at_level(levels::SETTINGS);
+    let mut group = TestGroup::at_level(levels::PREVIOUS_LEVEL);
     group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
     group.import_all("abCd", NewerThan(0));
     group.delete_id("b");
@@ -277,10 +278,10 @@ fn upgrade_remembers_earlier_imports_even_if_moved_or_deleted() {
 
 #[test]
 fn imports_of_older_tables_are_carried_to_another_installation_by_an_administrator() {
-    let mut source = TestGroup::at_level(levels::SETTINGS);
+    let mut source = TestGroup::at_level(levels::PREVIOUS_LEVEL);
     source.import("", 5, NewerThan(0)).unwrap();
     assert_eq!(source.rename("ada", "/ada/k", "/ada/moved", false), "ok");
-    schema::add_past_imports(&source.tables).unwrap();
+    migrations::add_past_imports(&source.tables).unwrap();
     let digest: Vec<u8> = service::row::one(&source.tables, "SELECT digest FROM past_imports", []).unwrap();
     let imported = origin("", 5, NewerThan(0));
     assert_eq!(digest, import_digest(key_digest("k"), &imported));
@@ -300,7 +301,7 @@ fn imports_of_older_tables_are_carried_to_another_installation_by_an_administrat
 #[test]
 fn salvage_finds_imports_beyond_the_first_step_of_the_scan() {
     for is_upgraded in [false, true] {
-        let mut source = TestGroup::at_level(levels::SETTINGS);
+        let mut source = TestGroup::at_level(levels::PREVIOUS_LEVEL);
         source.import("", 5, NewerThan(0)).unwrap();
         for number in 0..100 {
             source.put("ada", &format!("/ada/later{number}"));
@@ -308,7 +309,7 @@ fn salvage_finds_imports_beyond_the_first_step_of_the_scan() {
         if is_upgraded {
             source.migrate(levels::PAST_IMPORTS);
         }
-        schema::add_past_imports(&source.tables).unwrap();
+        migrations::add_past_imports(&source.tables).unwrap();
         assert_eq!(source.count("past_imports"), 1, "upgraded: {is_upgraded}");
     }
 }

@@ -10,10 +10,11 @@ use proto::objects::{alias, path_of_key, v1 as wire};
 use super::objects::change;
 use crate::files::read::list::{Listing, recursive};
 use crate::machine::fixture::TestGroup;
+use crate::model::counter;
 use crate::model::names::below::KEYS_MAX;
 use crate::model::names::entry::stat;
 use crate::model::names::walk::Budget;
-use crate::model::{counter, levels};
+use crate::model::upgrade::old_levels;
 use crate::objects::read::list;
 use crate::trash::tests::trash_parts::restore;
 
@@ -112,10 +113,10 @@ fn file_gets_its_name_when_the_directory_leaves_and_an_upload_replaces_it() {
 
 #[test]
 fn migration_keeps_earlier_keys_and_empty_directories() {
-    let mut group = with_keys(TestGroup::at_level(levels::BUCKET_CONFIG), &["d//b", "d/k", "d/k/x"]);
+    let mut group = with_keys(TestGroup::at_level(old_levels::BUCKET_CONFIG), &["d//b", "d/k", "d/k/x"]);
     assert_eq!([group.make_directory("ada", "/ada/kept"), group.delete("ada", "/ada/d/k", true)], ["ok"; 2]);
     delete_key(&mut group, "d//b");
-    group.migrate(levels::STABLE_KEYS);
+    group.migrate(old_levels::STABLE_KEYS);
     let id = newest_trash(&group);
     assert_eq!(restore(&mut group, id, "", ""), "ok");
     group.put_small("ada", "/ada/d/k", b"new");

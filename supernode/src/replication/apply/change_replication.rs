@@ -7,7 +7,6 @@ use proto::names_log::v1::change_replication::Change;
 use rusqlite::Connection;
 use service::row::NUMBER_MAX;
 
-use crate::buckets::compat::apply::validate_cluster_policy;
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
@@ -19,6 +18,7 @@ use crate::model::clusters::{backlog, cluster_link, policy, scan};
 use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::fields::caller;
+use crate::model::upgrade::bucket_commands::validate_cluster_policy;
 
 /// Below this rate, nodes would consider the transfers stalled.
 const BYTES_PER_SECOND_MIN: u64 = 1 << 20;

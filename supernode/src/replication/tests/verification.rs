@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::model::clusters::overview::Overview;
+use crate::model::levels;
 
 /// Three clusters, and a file in alpha and beta.
 fn replicated_file(group: TestGroup) -> (World, VersionId) {
@@ -89,7 +90,7 @@ fn only_copy_in_a_dead_cluster_is_not_behind() {
 
 #[test]
 fn leader_can_tell_which_commands_would_release_a_copy_during_an_upgrade() {
-    let (mut world, id) = replicated_file(TestGroup::at_level(levels::SETTINGS));
+    let (mut world, id) = replicated_file(TestGroup::at_level(levels::PREVIOUS_LEVEL));
     let withheld = |world: &World| {
         let tables = &world.group.tables;
         let reconciler = Reconciler::new(tables, ClusterTime::from_millis(world.group.now)).unwrap();

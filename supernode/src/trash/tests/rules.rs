@@ -15,6 +15,7 @@ use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
 use crate::model::audit::audit_log;
 use crate::model::buckets::bucket;
 use crate::model::levels;
+use crate::model::upgrade::old_levels;
 
 macro_rules! only {
     ($($setting:ident: $value:expr),*) => {
@@ -98,7 +99,7 @@ fn every_kind_of_write_purges_only_the_oldest_trash_that_it_needs() {
 
 #[test]
 fn owner_quota_purges_only_the_written_bucket_and_never_strict_trash() {
-    let mut group = TestGroup::at_level(levels::BUCKET_CONFIG);
+    let mut group = TestGroup::at_level(old_levels::BUCKET_CONFIG);
     group.migrate(levels::LATEST);
     group.tables.execute("UPDATE users SET quota_bytes = 300 WHERE name = 'ada'", []).unwrap();
     assert_eq!(configure(&mut group, "ada", "one", BucketConfig::default(), true), "ok");
@@ -248,7 +249,7 @@ fn key_with_the_default_rights_cannot_weaken_the_trash() {
 
 #[test]
 fn quota_error_names_the_holders_only_to_the_owner() {
-    let mut group = TestGroup::at_level(levels::BUCKET_CONFIG);
+    let mut group = TestGroup::at_level(old_levels::BUCKET_CONFIG);
     set(&mut group, only!(quota_bytes: Some(200)));
     put_and_delete(&mut group, "/ada/deleted", 30);
     set(&mut group, only!(versioning: VersioningState::Enabled));

@@ -12,11 +12,11 @@ use tempfile::TempDir;
 use crate::core::page;
 use crate::files::read::list::Listing;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
-use crate::model::levels;
 use crate::model::names::walk::Budget;
 use crate::model::schema::NAME_CHANGES_KEPT;
 use crate::model::search::index::{Error, Progress, SearchIndex};
 use crate::model::search::query::{Matching, Query};
+use crate::model::upgrade::old_levels;
 use crate::search::read::{Filter, search};
 
 struct Supernode {
@@ -182,9 +182,9 @@ fn renamed_directory_is_found_in_one_page_before_and_after_indexing() {
 
 #[test]
 fn index_from_before_directories_were_logged_is_rebuilt() {
-    let mut supernode = Supernode::of_group(TestGroup::at_level(levels::PUBLIC_READ));
+    let mut supernode = Supernode::of_group(TestGroup::at_level(old_levels::PUBLIC_READ));
     supernode.group.make_directory("ada", "/ada/a/b/c/quiz");
-    supernode.group.migrate(levels::BROWSING);
+    supernode.group.migrate(old_levels::BROWSING);
     supernode.directories = true;
     assert_eq!(supernode.find("quiz"), ["/ada/a/b/c/quiz"]);
     assert!(matches!(supernode.update(), Err(Error::Outdated)));

@@ -14,7 +14,7 @@ use proto::rights::Rights;
 use super::leases::{WRITERS, by_key, leased};
 use super::*;
 use crate::model::delegations::table;
-use crate::model::levels;
+use crate::model::upgrade::old_levels;
 
 const NONE: DelegationKind = DelegationKind::None;
 const DELEGATE: Writer<'_> = ("ada", 7, false);
@@ -53,7 +53,7 @@ impl TestGroup {
 
     /// The tests inspect the tables as this mount, which needs no recall.
     pub(super) fn last_holder(&self) -> u64 {
-        if consensus::level_of_tables(&self.tables).unwrap() < levels::SAFEGUARDS {
+        if consensus::level_of_tables(&self.tables).unwrap() < old_levels::SAFEGUARDS {
             return 0;
         }
         table::holders(&self.tables).unwrap().last().map_or(0, |holder| holder.mount)

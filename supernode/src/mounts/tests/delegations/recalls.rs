@@ -5,7 +5,7 @@ use proto::objects::v1::CopyFile;
 use super::*;
 use crate::model::buckets::{bucket, settings};
 use crate::model::delegations::queries::{Extent, check_read};
-use crate::model::levels;
+use crate::model::upgrade::old_levels;
 use crate::mounts::tests::uploads::opening;
 use crate::trash::tests::trash_parts::restore;
 
@@ -95,7 +95,7 @@ fn command_that_depends_on_deferred_changes_lowers_the_delegation_to_reading() {
 
 #[test]
 fn lock_recalls_no_creation_below_the_level_of_kept_locks() {
-    for (level, outcome) in [(levels::SAFEGUARDS, "ok"), (levels::KEPT_LOCKS, "E_BUSY")] {
+    for (level, outcome) in [(old_levels::SAFEGUARDS, "ok"), (old_levels::KEPT_LOCKS, "E_BUSY")] {
         let mut group = TestGroup::at_level(level);
         group.put("ada", "/ada/up/d/f");
         assert_eq!([SHARED, DELEGATE].map(|writer| group.mount(writer, Step::Begin, "/ada")), ["ok"; 2]);

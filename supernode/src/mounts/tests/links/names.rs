@@ -4,7 +4,7 @@ use common::random::Random;
 use proto::mounts::LINKS_MAX;
 
 use super::*;
-use crate::model::levels;
+use crate::model::upgrade::old_levels;
 use crate::objects::tests::objects::change;
 use crate::trash::tests::trash_parts::restore;
 
@@ -70,11 +70,11 @@ fn link_and_unlink_leave_no_more_than_a_rename() {
 fn removed_link_stays_in_the_trash_only_if_a_mount_would_lose_its_version() {
     // The file is written as `first`, and `second` shares its content.
     for (level, path, is_open, has_other_mount, kept) in [
-        (levels::REMOVED_LINKS, "/ada/second", false, false, 0),
-        (levels::REMOVED_LINKS, "/ada/second", true, false, 1),
-        (levels::REMOVED_LINKS, "/ada/second", false, true, 1),
-        (levels::REMOVED_LINKS, "/ada/first", true, true, 0),
-        (levels::SAFEGUARDS, "/ada/second", true, true, 0),
+        (old_levels::REMOVED_LINKS, "/ada/second", false, false, 0),
+        (old_levels::REMOVED_LINKS, "/ada/second", true, false, 1),
+        (old_levels::REMOVED_LINKS, "/ada/second", false, true, 1),
+        (old_levels::REMOVED_LINKS, "/ada/first", true, true, 0),
+        (old_levels::SAFEGUARDS, "/ada/second", true, true, 0),
     ] {
         let mut group = TestGroup::at_level(level);
         assert_eq!(group.write(SHARED, "/ada/first", CHOSEN, b"old"), "ok");

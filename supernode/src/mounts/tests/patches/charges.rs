@@ -7,6 +7,7 @@ use proto::objects::v1::change::Action as ObjectAction;
 use super::*;
 use crate::machine::fixture::KEEP_MILLIS;
 use crate::model::levels;
+use crate::model::upgrade::old_levels;
 use crate::space::background::plan_thinning;
 use crate::trash::tests::trash_parts::restore;
 
@@ -175,7 +176,7 @@ fn update_shares_the_chunks_that_it_has_kept_from_the_replaced_file_only() {
 #[test]
 fn update_needs_room_in_the_quota_for_one_chunk_of_its_file() {
     const MIB: u64 = 1 << 20;
-    for (level, fits) in [(levels::SPACE_RULES, false), (levels::FOLD_RULES, true)] {
+    for (level, fits) in [(old_levels::SPACE_RULES, false), (levels::FOLD_RULES, true)] {
         let mut site = Site::new(TestGroup::at_level(level));
         site.group.configure(ObjectAction::SetVersioning(VersioningState::Enabled.into()));
         let upload = site.group.open("ada", DATABASE);

@@ -95,7 +95,7 @@ fn object_lock_stops_the_thinning_of_existing_states() {
 #[test]
 fn upgrade_turns_the_marked_versions_into_saves() {
     for has_versioning in [false, true] {
-        let mut site = Site::at_level(levels::SPACE_RULES, has_versioning);
+        let mut site = Site::at_level(levels::PREVIOUS_LEVEL, has_versioning);
         (0..5).for_each(|_| site.reopen_and_write());
         assert_eq!(site.group.count("edited_versions WHERE due_millis IS NOT NULL"), 4);
         if has_versioning {
@@ -110,7 +110,7 @@ fn upgrade_turns_the_marked_versions_into_saves() {
 
 #[test]
 fn continued_version_needs_its_feature_level() {
-    let mut site = Site::at_level(levels::SPACE_RULES, true);
+    let mut site = Site::at_level(levels::PREVIOUS_LEVEL, true);
     let mut patch = site.patch(DATABASE, vec![range(0, b"x")]);
     patch.target.as_mut().unwrap().continued_version = patch.base_version;
     assert_eq!(site.send(patch), Err("E_FEATURE_LEVEL".into()));

@@ -155,7 +155,7 @@ fn upload_counts_for_the_scope_of_its_writer() {
         let upload = group.put(&key, "/ada/in/deep/file").upload();
         assert_eq!(scope_of(&group, upload.version()), [scope]);
     }
-    let mut old = TestGroup::at_level(levels::SPACE_RULES);
+    let mut old = TestGroup::at_level(levels::PREVIOUS_LEVEL);
     let key = old.create_key("ada", "/ada", Rights::WRITE).unwrap();
     let upload = old.put(&key, "/ada/file");
     assert_eq!(scope_of(&old, upload), [Scope::Nothing], "the leader purges by the new rule during an upgrade");
