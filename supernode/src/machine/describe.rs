@@ -27,8 +27,7 @@ use crate::model::audit::audit_record::{
 };
 use crate::model::error::ApplyError;
 use crate::model::trash::trash_item;
-use crate::model::upgrade::bucket_commands;
-use crate::model::upgrade::old_levels;
+use crate::model::upgrade::{bucket_commands, old_levels};
 use crate::{enrollment, mounts, webhooks};
 
 /// Builds the record of `command` before it is applied. Returns `None` if the command is not audited.

@@ -21,8 +21,7 @@ use crate::core::refusal::Refusal;
 use crate::model::access::user;
 use crate::model::apply_context::{ApplyContext, decode_refusal};
 use crate::model::levels;
-use crate::model::upgrade::migrations;
-use crate::model::upgrade::old_levels;
+use crate::model::upgrade::{migrations, old_levels};
 use crate::model::uploads::session;
 
 /// The trash retention in tests.

@@ -33,8 +33,7 @@ use rusqlite::Transaction;
 use crate::context::names_group::NamesMachine;
 use crate::model::apply_context::ApplyContext;
 use crate::model::backups::recovery;
-use crate::model::upgrade::migrations;
-use crate::model::upgrade::old_levels;
+use crate::model::upgrade::{migrations, old_levels};
 use crate::model::{levels, schema};
 
 impl Machine for NamesMachine {

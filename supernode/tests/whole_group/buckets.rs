@@ -29,8 +29,7 @@ async fn only_a_complete_request_without_dry_run_creates_the_bucket() {
         config_bytes,
     };
     let dry_run = wire::ConfigureBucketRequest { dry_run: true, ..request.clone() };
-    let checked = dbfs_tests::eventually("the feature level", async || configure(&root, dry_run.clone()).await).await;
-    assert_eq!(checked, None);
+    assert_eq!(configure(&root, dry_run.clone()).await.unwrap(), None);
     assert_eq!(configure(&ada, dry_run).await.unwrap_err().code, "E_DENIED");
     // A newer client has added a setting that this supernode drops when it decodes the request.
     let newer = wire::ConfigureBucketRequest { config_bytes: config_bytes + 3, ..request.clone() };

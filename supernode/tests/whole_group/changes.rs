@@ -18,10 +18,7 @@ impl Watcher<'_> {
     async fn begin(&self) -> String {
         let config = Some(BucketConfig { changes: Some(true), ..Default::default() });
         let request = ConfigureBucketRequest { name: "root".into(), config, ..Default::default() };
-        dbfs_tests::eventually("the feature level", async || {
-            opened(self.client.buckets.clone().configure_bucket(self.client.request(request.clone())).await)
-        })
-        .await;
+        opened(self.client.buckets.clone().configure_bucket(self.client.request(request)).await).unwrap();
         self.watch("", 20_000).await.unwrap().cursor
     }
 

@@ -50,7 +50,7 @@ impl Mount {
     /// Creates the directory `path`, and mounts it.
     async fn new(client: &Client, id: u64, path: &str) -> Self {
         let mut mount = Self { client: client.clone(), id, directory: ROOT_NUMBER };
-        eventually("the feature level", async || mount.give_back(Vec::new()).await).await;
+        eventually("an answer of the leader", async || mount.give_back(Vec::new()).await).await;
         make_directory(client, path).await.unwrap();
         let description = Some(wire::MountDescription { path: path.into(), ..Default::default() });
         let request = wire::RegisterRequest {

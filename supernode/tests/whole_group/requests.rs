@@ -132,10 +132,7 @@ async fn account_changes_require_authorization() {
         |user: &str, role: names::UserRole| names::SetRoleRequest { user: user.to_owned(), role: role.into() };
     assert_eq!(code(ada.set_role(ranking("ada", names::UserRole::Admin)).await), "E_DENIED");
     assert_eq!(code(root.set_role(ranking("ada", names::UserRole::Unspecified)).await), "E_INVALID");
-    // Changing roles needs a higher feature level than a new group has. The level rises once the group knows its
-    // members.
-    let promoting = || async { root.set_role(ranking("ada", names::UserRole::Admin)).await.ok() };
-    eventually("the group to support role changes", promoting).await;
+    root.set_role(ranking("ada", names::UserRole::Admin)).await.unwrap();
     assert_eq!(ada.list_users(names::ListUsersRequest::default()).await.unwrap().users.len(), 2);
     assert_eq!(ada.set_role(ranking("root", names::UserRole::User)).await.unwrap().role(), names::UserRole::User);
     assert_eq!(code(root.who_am_i(names::WhoAmIRequest {}).await), "E_TOKEN_REVOKED");
