@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use common::time::Instant;
 use proto::tier::v1::Survey;
-use tier::deletion::Retained;
+use s3_client::deletion::Retained;
 
 use super::core::replica_bucket::Unreplicated;
 use super::store::tiering::summary::Summary;

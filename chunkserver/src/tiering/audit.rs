@@ -12,8 +12,8 @@ use proto::error::RpcError;
 use proto::tier::v1::{Location, Verification};
 use proto::tier_log::v1::{EndVerification, step::Step};
 use rusqlite::Connection;
-use tier::listing::ListedObject;
-use tier::object::{file_name, object_number};
+use s3_client::listing::ListedObject;
+use s3_client::object::{file_name, object_number};
 
 use super::node::Tier;
 use super::sweep::Sweep;

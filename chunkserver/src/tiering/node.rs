@@ -16,9 +16,9 @@ use proto::error::{ErrorCode, RpcError};
 use proto::tier::v1::Definition;
 use rusqlite::Connection;
 use rustls::ClientConfig;
-use tier::bucket::{Bucket, Buckets};
-use tier::contents::Contents;
-use tier::object::file_name;
+use s3_client::bucket::{Bucket, Buckets};
+use s3_client::contents::Contents;
+use s3_client::object::file_name;
 
 use crate::cache::ReadCache;
 use crate::cache::read_through::CacheAccess;
@@ -74,7 +74,7 @@ impl Tiering {
         let tier = Arc::new(Tier {
             definition: definition.clone(),
             buckets: Buckets::open(&location, &cluster.clock, cluster.config.tier.timeout.get())?,
-            directory: tier::object::directory(cluster.cluster_id()),
+            directory: s3_client::object::directory(cluster.cluster_id()),
             avoid_primary_until: Mutex::default(),
             key: DataKey::from_bytes(key),
         });
@@ -98,7 +98,7 @@ impl Tier {
         bucket: &Bucket,
         number: u64,
         bytes: u64,
-    ) -> Result<Option<Contents>, tier::Error> {
+    ) -> Result<Option<Contents>, s3_client::Error> {
         match Box::pin(Contents::read(bucket, &self.object_name(number), bytes, &self.key)).await {
             Err(error) if error.is_loss() => Ok(None),
             found => found.map(Some),

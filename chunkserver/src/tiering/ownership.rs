@@ -1,9 +1,9 @@
-//! Keeps this cluster's claim to a tier ([`tier::owner`]), and notices when another installation has taken it over.
+//! Keeps this cluster's claim to a tier ([`s3_client::owner`]), and notices when another installation has taken it over.
 
 use std::time::Duration;
 
-use tier::Error;
-use tier::owner::{OwnerObjects, TAKEN_OVER};
+use s3_client::Error;
+use s3_client::owner::{OwnerObjects, TAKEN_OVER};
 
 use super::node::Tier;
 use crate::cluster::{Cluster, Leadership};

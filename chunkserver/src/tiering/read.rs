@@ -17,8 +17,8 @@ use proto::error::{ErrorCode, RpcError};
 use proto::ticket::Principal;
 use proto::tier::v1::Definition;
 use rusqlite::Connection;
-use tier::body::Body;
-use tier::object::{Record, RecordReader};
+use s3_client::body::Body;
+use s3_client::object::{Record, RecordReader};
 
 use super::node::{ChunkDescriptor, Tier, Tiering};
 use crate::cache::entry::ChunkInfo;
@@ -144,7 +144,7 @@ impl FrameReader for TierReader {
                 }
                 // If any bucket was unavailable, report that error rather than corruption, because that bucket may
                 // still hold an intact record.
-                failures.sort_by_key(tier::Error::is_loss);
+                failures.sort_by_key(s3_client::Error::is_loss);
                 return Err(failures.swap_remove(0).into());
             }
         }
@@ -155,7 +155,7 @@ impl FrameReader for TierReader {
 
 impl TierReader {
     /// Records a failed read from the bucket in use. For the primary bucket, asks the leader to verify the object.
-    fn report_failure(&self, error: &tier::Error) {
+    fn report_failure(&self, error: &s3_client::Error) {
         let (cluster, RecordLocation { tier, object, .. }) = (&self.tiering.cluster, &self.found);
         tracing::warn!(tier = tier.definition.name, bucket = self.bucket, %error, "cannot read a chunk");
         cluster.metrics.tier_read_failures.inc();
@@ -168,7 +168,7 @@ impl TierReader {
         }
     }
 
-    async fn read_block(&mut self, frame: &mut Vec<u8>) -> Result<(), tier::Error> {
+    async fn read_block(&mut self, frame: &mut Vec<u8>) -> Result<(), s3_client::Error> {
         let RecordLocation { tier, object, record } = &self.found;
         let (reader, body) = match &mut self.stream {
             Some(stream) => stream,

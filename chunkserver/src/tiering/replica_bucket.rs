@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use proto::error::RpcError;
-use tier::bucket::Bucket;
-use tier::object::{file_name, object_number};
+use s3_client::bucket::Bucket;
+use s3_client::object::{file_name, object_number};
 
 use super::verify::{Condition, Round};
 use crate::cluster::store::tiering::objects::ObjectRow;

@@ -8,7 +8,7 @@ use common::time::Instant;
 use futures::{StreamExt, TryStreamExt, stream};
 use proto::error::RpcError;
 use rusqlite::Connection;
-use tier::object::object_number;
+use s3_client::object::object_number;
 
 use super::verify::Round;
 use crate::cluster::store::tiering::objects::{self, StrayReason};

@@ -16,8 +16,8 @@ use proto::error::RpcError;
 use proto::ticket::Principal;
 use proto::tier_log::v1::{EndObject, step::Step};
 use rusqlite::Connection;
-use tier::contents::{Label, write_labels};
-use tier::object::{Header, RECORDS_MAX, RecordWriter};
+use s3_client::contents::{Label, write_labels};
+use s3_client::object::{Header, RECORDS_MAX, RecordWriter};
 
 use super::node::{ChunkDescriptor, retryable_error};
 use super::verify::{Condition, Round};

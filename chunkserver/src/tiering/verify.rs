@@ -11,12 +11,12 @@ use proto::cluster_log::v1::reply::Reply;
 use proto::error::RpcError;
 use proto::tier_log::v1::{self as log, step::Step};
 use rusqlite::Connection;
-use tier::Error;
-use tier::body::Body;
-use tier::bucket::Bucket;
-use tier::contents::Labels;
-use tier::deletion::Retained;
-use tier::object::{Header, Record, RecordReader};
+use s3_client::Error;
+use s3_client::body::Body;
+use s3_client::bucket::Bucket;
+use s3_client::contents::Labels;
+use s3_client::deletion::Retained;
+use s3_client::object::{Header, Record, RecordReader};
 
 use super::node::{ChunkDescriptor, Tier, Tiering};
 use super::ownership;

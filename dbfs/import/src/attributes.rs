@@ -7,7 +7,7 @@ use gateway::ForeignObject;
 use proto::objects::tags_digest;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{Attributes, Change, Description, GetObjectRequest, Origin, Pair};
-use tier::source::{self, Head, Listed, Lock};
+use s3_client::source::{self, Head, Listed, Lock};
 
 use super::error::Error;
 use super::limits::check_description;

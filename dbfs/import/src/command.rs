@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cli::Remote;
 use cli::context::Context;
 use cli::output::failure::Failure;
-use tier::source::{Access, Source};
+use s3_client::source::{Access, Source};
 use tokio::task::JoinSet;
 
 use super::budget::Budgets;

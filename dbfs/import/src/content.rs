@@ -16,7 +16,7 @@ use gateway::Digester;
 use proto::objects::path_of_key;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{Change, ChecksumAlgorithm, Description, Digests, SetDigests, Write};
-use tier::source::{Download, Listed};
+use s3_client::source::{Download, Listed};
 use tokio::task::JoinSet;
 
 use super::error::Error;

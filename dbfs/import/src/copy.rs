@@ -9,7 +9,7 @@ use futures::FutureExt;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{CompleteImport, CompleteMultipart, FindImportRequest, GetObjectRequest};
 use proto::objects::{NULL_VERSION, UNKNOWN_VERSION};
-use tier::source::{self, Head, Listed, Portion};
+use s3_client::source::{self, Head, Listed, Portion};
 
 use super::attributes::Described;
 use super::content::{self, Staged, Target, WHOLE_BYTES_MAX};

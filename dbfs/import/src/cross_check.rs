@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use cli::output::failure::Failure;
 use futures::{TryStreamExt, stream};
-use tier::source::{self, Listed};
+use s3_client::source::{self, Listed};
 
 use super::error::{Error, source_failure};
 use super::jobs;

@@ -2,7 +2,7 @@
 
 use cli::output::failure::{Exit, Failure};
 use proto::error::ErrorCode;
-use tier::source;
+use s3_client::source;
 use tokio::task::JoinError;
 
 #[derive(Debug)]

@@ -7,9 +7,9 @@ use std::io;
 use cli::output::failure::Failure;
 use parking_lot::Mutex;
 use rusqlite::{Connection, OptionalExtension, Params, Row, params};
+use s3_client::source::Listed;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tier::source::Listed;
 
 /// `keys` has the first listed version of each key, and `unlisted` the imported versions that no listing has shown. The
 /// transaction is never committed: the file disappears with the process.

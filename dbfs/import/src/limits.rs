@@ -9,7 +9,7 @@ use proto::error::ErrorCode;
 use proto::metadata;
 use proto::objects::v1::{Description, GetBucketSettingsRequest};
 use proto::objects::{ATTRIBUTES_BYTES_MAX, KEY_BYTES_MAX, path_of_key};
-use tier::source::Listed;
+use s3_client::source::Listed;
 
 use super::mapping::Mapping;
 use super::settings::Plan;

@@ -7,7 +7,7 @@ use futures::stream::{BoxStream, Fuse};
 use futures::{StreamExt, TryStreamExt};
 use proto::objects::PAGE_ITEMS_MAX;
 use proto::objects::v1::ListObjectsRequest;
-use tier::source::{self, Listed};
+use s3_client::source::{self, Listed};
 
 use super::error::source_failure;
 use super::plan::{Merge, Step};

@@ -16,7 +16,7 @@ use proto::objects::v1::{
     Checksum, ChecksumAlgorithm, Description, ListMultipartUploadsRequest, ListPartsRequest, Origin, Part,
 };
 use proto::objects::{PAGE_ITEMS_MAX, PARTS_MAX};
-use tier::source::{self, Listed, Portion};
+use s3_client::source::{self, Listed, Portion};
 use tokio::task::JoinSet;
 
 use super::content::{Staged, Target, memory_bytes};

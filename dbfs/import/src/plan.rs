@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use common::time::WallTime;
 use proto::objects::v1::origin::Position;
-use tier::source::Listed;
+use s3_client::source::Listed;
 
 use super::stored::{Provenance, Stored};
 

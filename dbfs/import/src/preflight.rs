@@ -5,7 +5,7 @@ use cli::output::failure::{Exit, Failure};
 use client::names::Role;
 use futures::TryStreamExt;
 use proto::error::ErrorCode;
-use tier::source::{Error, Listed, Source};
+use s3_client::source::{Error, Listed, Source};
 
 use super::error::source_failure;
 use super::mapping::Mapping;

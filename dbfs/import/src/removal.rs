@@ -10,8 +10,8 @@ use cli::output::failure::{Exit, Failure};
 use common::human::count;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{Change, Unit};
+use s3_client::source::Lock;
 use serde::{Deserialize, Serialize};
-use tier::source::Lock;
 
 use super::attributes;
 use super::error::Error;

@@ -12,7 +12,7 @@ use common::task;
 use common::time::Clock;
 use futures::FutureExt;
 use proto::objects::v1::origin::Position;
-use tier::source::Listed;
+use s3_client::source::Listed;
 use tokio::task::JoinSet;
 
 use super::attributes;

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::origin::Position;
 use proto::objects::v1::{Change, Origin};
-use tier::source::{Listed, Source};
+use s3_client::source::{Listed, Source};
 
 use super::budget::Budgets;
 use super::ledger::Ledger;

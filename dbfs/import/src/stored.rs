@@ -1,7 +1,7 @@
 //! A version or delete marker in DBFS, reduced to the fields that an import compares.
 
 use proto::objects::v1::{Object, Retention};
-use tier::source::{Listed, Lock};
+use s3_client::source::{Listed, Lock};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Provenance {

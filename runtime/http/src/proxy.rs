@@ -35,7 +35,7 @@ impl Proxy {
         if is_exempt(&target, port, &read("NO_PROXY").unwrap_or_default()) {
             return Ok(None);
         }
-        let proxy = Matcher::builder().all(value).build_lossy().intercept(&target);
+        let proxy = Matcher::builder().all(value).build().intercept(&target);
         // A proxy on another machine would reach its own loopback.
         if is_loopback(&target) && !proxy.as_ref().is_some_and(|proxy| is_loopback(proxy.uri())) {
             return Ok(None);
@@ -60,7 +60,7 @@ fn is_exempt(target: &Uri, port: u16, no_proxy: &str) -> bool {
     }));
     let host = target.host().unwrap_or_default().to_ascii_lowercase();
     rules.iter().filter_map(|rule| rule.strip_prefix('*')).any(|suffix| host.ends_with(&suffix.to_ascii_lowercase()))
-        || Matcher::builder().all("any").no(rules.join(",")).build_lossy().intercept(target).is_none()
+        || Matcher::builder().all("any").no(rules.join(",")).build().intercept(target).is_none()
 }
 
 /// The matcher ends the credentials at the first `@`, and leaves the rest of them in the address.

@@ -8,10 +8,10 @@ use common::error::{Kind, chain};
 use common::ids::Epoch;
 use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1::recovery::Step::{ForgetBackup, RecordBackup};
+use s3_client::bucket::Buckets;
 use server::background::Step;
 use service::backup::stored::{self, Author};
 use service::backup::writer::{WriteError, Writer};
-use tier::bucket::Buckets;
 
 use crate::context::Context;
 use crate::enrollment;
@@ -146,13 +146,13 @@ async fn copy_to_tier(context: &Context, backup: &stored::Backup) -> Result<(), 
         return Ok(());
     }
     claim::require(context, &bucket).await?;
-    tier::backups::store(&bucket, &group, &backup.path).await?;
+    s3_client::backups::store(&bucket, &group, &backup.path).await?;
     // Delete older backups only if this backup includes every key-value store. Otherwise an older backup may hold the
     // only copy of a missing store. The local backup directory has the same safeguard.
     if backup.manifest.missing_stores.is_empty() {
         // The copy may have taken long.
         claim::require(context, &bucket).await?;
-        let warnings = Box::pin(tier::backups::prune(&bucket, &group, keep)).await?;
+        let warnings = Box::pin(s3_client::backups::prune(&bucket, &group, keep)).await?;
         *context.backups.tier_warnings.lock() = warnings;
     }
     Ok(())

@@ -11,10 +11,10 @@ use proto::registry::v1 as registry;
 use proto::tier::v1 as wire;
 use proto::tier::v1::change::Change;
 use rusqlite::Connection;
+use s3_client::bucket::Buckets;
+use s3_client::deletion::Retained;
 use server::admission::busy;
 use service::row::NUMBER_MAX;
-use tier::bucket::Buckets;
-use tier::deletion::Retained;
 
 use super::apply::validate as validate_tier_change;
 use super::{rivals, secrets, takeover, tier_status};
@@ -111,7 +111,7 @@ async fn find(call: &Call, name: &str) -> Result<(Option<Tier>, Vec<GroupTimelin
 /// so that its credentials can be replaced. This is no check of `apply`, because old logs may have such tiers.
 async fn check_place_is_free(call: &Call, name: &str, location: &wire::Location) -> Result<(), RpcError> {
     let mut tiers = call.read(|tables| Ok(tier_table::all(tables)?)).await?;
-    tiers.retain(|known| tier::location::is_same_place(&known.location.0, location));
+    tiers.retain(|known| s3_client::location::is_same_place(&known.location.0, location));
     let Some(other) = tiers.first().filter(|_| tiers.iter().all(|known| known.name != name)) else { return Ok(()) };
     let message = format!("tier {} already uses this S3 bucket and prefix", other.name);
     Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, message).hint("choose another --bucket or --prefix"))
@@ -119,9 +119,9 @@ async fn check_place_is_free(call: &Call, name: &str, location: &wire::Location)
 
 /// Whether the location has no chunks, no owner, and no backups of this installation.
 async fn is_empty(context: &Context, Buckets { primary, .. }: &Buckets) -> Result<bool, RpcError> {
-    Ok(!primary.has_objects(tier::object::DIRECTORY).await?
-        && !primary.has_objects(tier::owner::DIRECTORY).await?
-        && tier::backups::newest(primary, &context.backup_group()).await?.is_none())
+    Ok(!primary.has_objects(s3_client::object::DIRECTORY).await?
+        && !primary.has_objects(s3_client::owner::DIRECTORY).await?
+        && s3_client::backups::newest(primary, &context.backup_group()).await?.is_none())
 }
 
 /// Checks that the tier can be taken over, and writes its owner objects. Returns `None` if this installation owns it. A
@@ -172,7 +172,7 @@ async fn prepare_takeover(
 /// Checks that the S3 buckets of a tier are accessible. A dry run writes nothing to them.
 async fn check_access(context: &Context, buckets: &Buckets, dry_run: bool) -> Result<Option<Retained>, RpcError> {
     // Not retryable, because the usual cause is a typing error.
-    let refuse = |role: &str, error: tier::Error| {
+    let refuse = |role: &str, error: s3_client::Error| {
         RpcError::new(Kind::Invalid, ErrorCode::Tier, format!("the {role} does not work: {error}")).hint(error.hint())
     };
     let Buckets { primary, replica } = buckets;
@@ -195,7 +195,7 @@ async fn check_objects_remain(call: &Call, name: &str, buckets: &Buckets) -> Res
         return Ok(());
     }
     for bucket in buckets.all() {
-        if bucket.has_objects(tier::object::DIRECTORY).await? {
+        if bucket.has_objects(s3_client::object::DIRECTORY).await? {
             return Ok(());
         }
     }

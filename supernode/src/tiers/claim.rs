@@ -1,4 +1,4 @@
-//! Keeps the supernodes' claim to each tier ([`tier::owner`]), which covers the backups and the copy of the tier's
+//! Keeps the supernodes' claim to each tier ([`s3_client::owner`]), which covers the backups and the copy of the tier's
 //! secret. Each cluster keeps its own claim.
 
 use std::sync::Arc;
@@ -8,9 +8,9 @@ use common::ids::Epoch;
 use futures::future::join_all;
 use proto::error::RpcError;
 use proto::tier::v1::Owner;
+use s3_client::bucket::{Bucket, Buckets};
+use s3_client::owner::{OwnerObjects, TAKEN_OVER};
 use server::background::Step;
-use tier::bucket::{Bucket, Buckets};
-use tier::owner::{OwnerObjects, TAKEN_OVER};
 
 use crate::context::{Context, affiliation};
 use crate::model::buckets::tier_ownership::{self, SUPERNODES};
@@ -25,12 +25,12 @@ pub(crate) fn period(context: &Context) -> Duration {
 }
 
 /// Fails if another installation has taken over the tier. The tier must not be read-only for the supernodes.
-pub(crate) async fn require(context: &Context, bucket: &Bucket) -> Result<(), tier::Error> {
+pub(crate) async fn require(context: &Context, bucket: &Bucket) -> Result<(), s3_client::Error> {
     let owner = Owner { names_timeline: context.group.timeline().get(), cluster_timeline: 0 };
     if objects(context, bucket).is_owned_by(owner).await? {
         return Ok(());
     }
-    Err(tier::Error::Misconfigured { reason: TAKEN_OVER.to_owned(), hint: "" })
+    Err(s3_client::Error::Misconfigured { reason: TAKEN_OVER.to_owned(), hint: "" })
 }
 
 /// Shows a restored copy of the supernodes that its original runs.

@@ -1,4 +1,4 @@
-//! Finds out whether another installation still uses a tier, and takes the tier's owner objects ([`tier::owner`]) from
+//! Finds out whether another installation still uses a tier, and takes the tier's owner objects ([`s3_client::owner`]) from
 //! it.
 //!
 //! Invariant (P7): an owner counts as stopped only after this supernode has seen no refresh for as long as that owner
@@ -11,8 +11,8 @@ use common::time::WallTime;
 use consensus::Timeline;
 use proto::error::RpcError;
 use proto::tier::v1::Owner;
-use tier::bucket::Bucket;
-use tier::owner::OwnerObjects;
+use s3_client::bucket::Bucket;
+use s3_client::owner::OwnerObjects;
 
 use crate::context::{Context, affiliation};
 use crate::model::buckets::tier_ownership::{self, GroupTimeline, SUPERNODES};
@@ -69,7 +69,7 @@ pub(super) async fn find(
             continue;
         }
         let Some(refresh) = objects.last_refresh().await? else {
-            rivals.is_unknown |= bucket.has_objects(&tier::object::directory(group.id)).await?;
+            rivals.is_unknown |= bucket.has_objects(&s3_client::object::directory(group.id)).await?;
             continue;
         };
         let now = context.clock.now();

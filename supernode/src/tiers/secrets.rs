@@ -11,9 +11,9 @@ use common::error::Kind;
 use common::ids::Epoch;
 use proto::error::{ErrorCode, RpcError};
 use rusqlite::Connection;
+use s3_client::bucket::Buckets;
+use s3_client::secret::{Secret, SecretCopy};
 use server::background::Step;
-use tier::bucket::Buckets;
-use tier::secret::{Secret, SecretCopy};
 
 use super::claim;
 use crate::context::Context;
@@ -35,10 +35,10 @@ pub(super) async fn recover(context: &Context, buckets: &Buckets) -> Result<Opti
                 Some(secret) => return Ok(Some(secret)),
                 None => format!("it needs master key {}", copy.master()),
             },
-            Err(tier::Error::Missing(_)) => continue,
+            Err(s3_client::Error::Missing(_)) => continue,
             Err(error) => error.to_string(),
         };
-        if bucket.has_objects(tier::object::DIRECTORY).await? {
+        if bucket.has_objects(s3_client::object::DIRECTORY).await? {
             obstacle.get_or_insert(reason);
         }
     }
@@ -76,12 +76,12 @@ fn writable_tiers(tables: &Connection) -> rusqlite::Result<Vec<Tier>> {
     Ok(writable)
 }
 
-async fn store(context: &Context, tier: &Tier, keys: &MasterKeys) -> Result<(), tier::Error> {
+async fn store(context: &Context, tier: &Tier, keys: &MasterKeys) -> Result<(), s3_client::Error> {
     let bucket = Buckets::open(&tier.location.0, &context.clock, TIMEOUT)?.primary;
     let group = context.backup_group();
     match SecretCopy::fetch(&bucket, &group).await {
         Ok(copy) if copy.master() == keys.current() && copy.open(keys) == Some(tier.secret) => Ok(()),
-        Ok(_) | Err(tier::Error::Missing(_) | tier::Error::Damaged(_) | tier::Error::Archived(_)) => {
+        Ok(_) | Err(s3_client::Error::Missing(_) | s3_client::Error::Damaged(_) | s3_client::Error::Archived(_)) => {
             claim::require(context, &bucket).await?;
             SecretCopy::seal(&tier.secret, keys).store(&bucket, &group).await
         }

@@ -7,8 +7,8 @@ use consensus::Timeline;
 use futures::{StreamExt, TryStreamExt};
 use proto::error::{ErrorCode, RpcError};
 use proto::tier::v1 as wire;
-use tier::bucket::Bucket;
-use tier::object::{directory, file_name};
+use s3_client::bucket::Bucket;
+use s3_client::object::{directory, file_name};
 
 use super::tier_status;
 use crate::context::Context;
@@ -34,7 +34,7 @@ pub(super) async fn examine(
     let is_after = |time: WallTime, timeline: Timeline| Timeline::starting_at(time) > timeline;
     let mut found = wire::Takeover::default();
     if let Some(timeline) = timeline_of(SUPERNODES) {
-        let newest = tier::backups::newest(bucket, &context.backup_group()).await?;
+        let newest = s3_client::backups::newest(bucket, &context.backup_group()).await?;
         found.foreign_writes.extend(newest.filter(|(time, _)| is_after(*time, timeline)).map(|(_, name)| name));
     }
     for cluster in context.active_clusters().await? {

@@ -6,7 +6,7 @@ use client::tier::{Location, S3Bucket};
 use common::time::Clock;
 use dbfs_tests::S3Server;
 use futures::TryStreamExt;
-use tier::bucket::{Bucket, Buckets};
+use s3_client::bucket::{Bucket, Buckets};
 use tokio::runtime::{Builder, Runtime};
 
 pub(super) struct Objects {

@@ -1,6 +1,6 @@
 //! Runs the merge on listings in memory.
 
-use tier::storage_class::StorageClass;
+use s3_client::storage_class::StorageClass;
 
 use super::*;
 

@@ -2,7 +2,7 @@
 
 use gateway::foreign_settings::parse_lifecycle;
 use proto::objects::v1::LifecycleRule;
-use tier::source::Element;
+use s3_client::source::Element;
 
 use super::omission::Omission;
 use crate::mapping::Mapping;

@@ -24,7 +24,7 @@ use proto::error::ErrorCode;
 use proto::objects::PAGE_ITEMS_MAX;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{self as wire, VersioningState};
-use tier::source::{self, Source};
+use s3_client::source::{self, Source};
 
 use super::error::source_failure;
 use super::mapping::{Mapping, fingerprint};

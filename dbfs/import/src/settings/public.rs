@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use gateway::foreign_settings::{parse_policy, parse_policy_json};
 use proto::objects::v1::PublicPath;
 use proto::rights::Rights;
+use s3_client::source::Element;
 use serde_json::{Value, json};
-use tier::source::Element;
 
 use super::omission::Omission;
 

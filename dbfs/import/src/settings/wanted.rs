@@ -8,7 +8,7 @@ use bytes::Bytes;
 use gateway::foreign_settings::{parse_cors, parse_object_lock, parse_public_access_block, parse_tags};
 use proto::objects::v1::{CorsRule, LifecycleRule, ObjectLock, Pair, PublicAccessBlock, VersioningState};
 use proto::rights::Rights;
-use tier::source::Element;
+use s3_client::source::Element;
 
 use super::lifecycle;
 use super::omission::Omission;

@@ -7,7 +7,7 @@ use cli::commands::tier::location::LocationArgs;
 use cli::context::Context;
 use cli::output::failure::Failure;
 use proto::error::ErrorCode;
-use tier::bucket::Buckets;
+use s3_client::bucket::Buckets;
 
 use super::list;
 
@@ -27,16 +27,16 @@ pub(super) struct Args {
 
 pub(super) async fn run(context: &Context, Args { directory, location, count }: Args) -> Result<(), Failure> {
     let bucket = Buckets::open(&location.load()?, &context.seams.clock, TIMEOUT).map_err(to_failure)?.primary;
-    let fetched = Box::pin(tier::backups::fetch(&bucket, &directory, count as usize)).await.map_err(to_failure)?;
+    let fetched = Box::pin(s3_client::backups::fetch(&bucket, &directory, count as usize)).await.map_err(to_failure)?;
     if fetched.is_empty() {
         return Err(Failure::of(ErrorCode::NotFound, "the S3 bucket has no backup").hint("check --bucket and --prefix"));
     }
     list::run(context, Some(directory)).await
 }
 
-fn to_failure(error: tier::Error) -> Failure {
+fn to_failure(error: s3_client::Error) -> Failure {
     match error {
-        tier::Error::Invalid(reason) => Failure::usage(reason),
+        s3_client::Error::Invalid(reason) => Failure::usage(reason),
         error => Failure::of(ErrorCode::Tier, error.to_string()).hint(error.hint()),
     }
 }

@@ -14,8 +14,8 @@ use common::path::RemotePath;
 use consensus::copied::{StateCopy, group_of};
 use proto::erasure::{Fragment, Label, chunk_of};
 use rusqlite::{Connection, Params};
+use s3_client::object::Record;
 use service::row::{self, FromRow, TableRow, sql};
-use tier::object::Record;
 
 use super::names;
 use super::report::Report;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use common::encryption::DataKey;
-use tier::Error;
-use tier::body::Body;
-use tier::bucket::Bucket;
-use tier::object::{Record, RecordReader, file_name};
+use s3_client::Error;
+use s3_client::body::Body;
+use s3_client::bucket::Bucket;
+use s3_client::object::{Record, RecordReader, file_name};
 use tokio::runtime::Handle;
 
 /// The objects of one cluster in one tier.

@@ -16,11 +16,11 @@ use futures::{StreamExt, TryStreamExt, stream};
 use proto::backup::v1::Origin;
 use proto::tier::v1::{Definition, Location};
 use rusqlite::Connection;
+use s3_client::bucket::{Bucket, Buckets};
+use s3_client::contents::{Contents, Labels};
+use s3_client::object::{directory, object_number};
+use s3_client::secret::{Secret, cluster_key};
 use service::row::{self, Encoded, FromRow};
-use tier::bucket::{Bucket, Buckets};
-use tier::contents::{Contents, Labels};
-use tier::object::{directory, object_number};
-use tier::secret::{Secret, cluster_key};
 use tokio::runtime::Handle;
 
 use super::names::Names;

@@ -44,7 +44,7 @@ impl Tier {
     /// Builds the tier definition to send to `cluster`. The encryption key in the definition cannot decrypt the objects
     /// of other clusters (P9).
     fn definition(self, cluster: ClusterId, owner: Option<wire::Owner>) -> wire::Definition {
-        let key = tier::secret::cluster_key(&self.secret, cluster);
+        let key = s3_client::secret::cluster_key(&self.secret, cluster);
         let Self { id, name, location, removing, verify_order, .. } = self;
         wire::Definition {
             id,
