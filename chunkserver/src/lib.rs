@@ -38,7 +38,7 @@ mod run;
 pub use cache::config::CacheConfig;
 pub use cluster::cluster_machine;
 pub use config::Config;
+pub use raft_server::process::Error;
 pub use run::{Disks, RestoredNode, open_stopped, restore, run};
 pub use server::seams::Seams;
-pub use service::process::Error;
 pub use tiering::config::TierConfig;

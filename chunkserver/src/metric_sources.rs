@@ -6,8 +6,8 @@ use std::sync::Arc;
 use chunkstore::Store;
 use prometheus::Registry;
 use proto::names::v1::{ClusterStatus, GroupMember, NodeStatus};
+use raft_server::raft_metrics::member_names;
 use server::metrics::{MetricTable, PrometheusError, register_queue};
-use service::raft_metrics::member_names;
 
 use crate::cache::ReadCache;
 use crate::cluster::Cluster;

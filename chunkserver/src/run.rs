@@ -1,4 +1,4 @@
-//! Assembles the chunkserver process, in start-up order. `service::process` runs and stops it.
+//! Assembles the chunkserver process, in start-up order. `raft_server::process` runs and stops it.
 //!
 //! The data plane and the control plane have separate threads. A node joins its cluster before its disks are open,
 //! because opening them may take a long time. The node receives no data until its disks are open (`run/disks.rs`).
@@ -21,12 +21,12 @@ use proto::files::v1::files_server::FilesServer;
 use proto::nodes::v1::nodes_server::NodesServer;
 use proto::overlay::v1::overlay_server::OverlayServer;
 use proto::server::v1::server_server::ServerServer;
+use raft_server::inspect::InspectService;
+use raft_server::process::{Error, Process, bind, member_record};
 use server::control::Routes;
 use server::metrics::MetricTable;
 use server::seams::Seams;
 use server::threads::Threads;
-use service::inspect::InspectService;
-use service::process::{Error, Process, bind, member_record};
 use tokio::runtime::Handle;
 
 use crate::cluster::api::cluster_metadata::MetadataService;

@@ -72,6 +72,6 @@ pub use config::Config;
 pub use context::names_group::NamesMachine;
 pub use machine::names_machine;
 pub use model::upgrade::migrations::add_past_imports;
+pub use raft_server::process::Error;
 pub use run::{open_stopped, run};
 pub use server::seams::Seams;
-pub use service::process::Error;

@@ -1,4 +1,4 @@
-//! Builds the parts of a supernode in startup order. `service::process` runs and stops them.
+//! Builds the parts of a supernode in startup order. `raft_server::process` runs and stops them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,14 +28,14 @@ use proto::server::v1::server_server::ServerServer;
 use proto::tier::v1::tiers_server::TiersServer;
 use proto::trash::v1::trash_server::TrashServer;
 use proto::webhooks::v1::webhooks_server::WebhooksServer;
+use raft_server::inspect::InspectService;
+use raft_server::process::{Error, Process, bind, member_record};
 use server::admission::Admission;
 use server::background::Step;
 use server::control::Routes;
 use server::dispatch::{Dispatcher, QuorumCheck};
 use server::metrics::MetricTable;
 use server::seams::Seams;
-use service::inspect::InspectService;
-use service::process::{Error, Process, bind, member_record};
 
 use crate::api::{
     AccessService, AuditService, BackupsService, BucketsService, ChangesService, GatewaysService, LossesService,

@@ -9,7 +9,7 @@ use proto::kv::SHARDS_MAX;
 use proto::kv::v1::StoreDefinition;
 use proto::kv_log::v1::RemovedReplica;
 use proto::nodes::v1::KvStoredReplica;
-use service::row::NUMBER_MAX;
+use raft_server::row::NUMBER_MAX;
 
 const DESCRIPTION: &str = "replica";
 

@@ -14,11 +14,11 @@ use proto::kv::WriteSessions;
 use proto::kv::v1::{StoreDefinition, StoreStatus};
 use proto::kv_log::v1::ShardPlacement;
 use proto::nodes::v1::{KvDirectory, KvReport, KvStoredReplica};
+use raft_server::backup::exports::Exports;
 use server::admission::Admission;
 use server::dispatch::Dispatcher;
 use server::metrics::{MetricTable, PrometheusError};
 use server::seams::Seams;
-use service::backup::exports::Exports;
 use tokio::sync::{Notify, watch};
 
 use crate::cluster::Cluster;

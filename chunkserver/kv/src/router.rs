@@ -17,7 +17,7 @@ use proto::kv::v1::{
 use proto::kv::{KEY_BYTES_MAX, WriteSessions, check_batches, check_one_slot, check_operations, check_size, shard_of};
 use proto::kv_log::v1::{Command, Reply, Write};
 use proto::rights::Rights;
-use service::row::NUMBER_MAX;
+use raft_server::row::NUMBER_MAX;
 
 use crate::access::Access;
 use crate::node::{Node, ShardView, Store};

@@ -15,7 +15,7 @@ use proto::error::{ErrorCode, RpcError};
 use proto::names::v1::{DiskStatus, NodeVerb};
 use proto::registry::v1 as wire;
 use proto::registry::v1::cluster_order::Order;
-use service::group_error::group_error;
+use raft_server::group_error::group_error;
 
 use super::core::drain;
 use super::core::placement::Candidate;

@@ -16,7 +16,7 @@ use proto::backup::v1::Timelines;
 use proto::cluster_log::v1::{BindNamesGroup, FollowNames, command::Command as C};
 use proto::error::{ErrorCode, RpcError};
 use proto::registry::v1::{Affiliation, HeartbeatReply, TicketRules, TicketRulesRequest};
-use service::cluster_levels;
+use raft_server::cluster_levels;
 
 use super::handle::Cluster;
 use super::store::names_group;

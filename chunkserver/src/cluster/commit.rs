@@ -5,8 +5,8 @@ use common::ids::Epoch;
 use common::lifecycle::NodeEvent;
 use proto::cluster_log::v1::{self as wire, command::Command as C, reply::Reply};
 use proto::error::RpcError;
-use service::group_error::group_error;
-use service::transition;
+use raft_server::group_error::group_error;
+use raft_server::transition;
 
 use super::handle::Cluster;
 use super::store::apply::event_of;

@@ -7,7 +7,7 @@ use proto::backup::v1::{Divergence, HistoryMark};
 use proto::cluster_log::v1::{FollowNames, command::Command as C, reply::Reply};
 use proto::error::RpcError;
 use proto::registry::v1::HeartbeatReply;
-use service::group_error::group_error;
+use raft_server::group_error::group_error;
 
 use super::handle::Cluster;
 use super::kv_stores;

@@ -10,12 +10,12 @@ use common::time::Clock;
 use consensus::{Group, Member};
 use parking_lot::{Mutex, RwLock};
 use proto::error::{ErrorCode, RpcError};
+use raft_server::backup::exports::Exports;
+use raft_server::group_error::group_error;
 use rusqlite::Connection;
 use server::admission::Admission;
 use server::background::PeriodicLoop;
 use server::dispatch::{Dispatcher, QuorumCheck};
-use service::backup::exports::Exports;
-use service::group_error::group_error;
 
 use super::api::manifest_cache::ManifestCache;
 use super::leadership::Leadership;

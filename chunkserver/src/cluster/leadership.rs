@@ -20,7 +20,7 @@ use proto::backup::v1::HistoryMark;
 use proto::bulk::grant::DataPlaneKeys;
 use proto::names::v1::ClusterStatus;
 use proto::registry::v1::OrderOutcome;
-use service::witness::Witness;
+use raft_server::witness::Witness;
 use tokio::sync::{Notify, watch};
 
 use super::core::strays::Strays;

@@ -12,8 +12,8 @@ use common::time::{Clock, Instant};
 use consensus::Group;
 use parking_lot::Mutex;
 use proto::error::RpcError;
+use raft_server::group_error::group_error;
 use rusqlite::Connection;
-use service::group_error::group_error;
 
 use super::store::ClusterMachine;
 

@@ -115,7 +115,7 @@ pub(crate) struct SuspectObjects(BTreeSet<u64>);
 
 impl SuspectObjects {
     pub(crate) fn add(&mut self, numbers: &[u64]) {
-        let valid = numbers.iter().filter(|number| **number <= service::row::NUMBER_MAX);
+        let valid = numbers.iter().filter(|number| **number <= raft_server::row::NUMBER_MAX);
         self.0.extend(valid.take(SUSPECTS_MAX - self.0.len()));
     }
 

@@ -20,7 +20,7 @@ use common::random::Random;
 use common::time::Instant;
 use parking_lot::Mutex;
 use proto::error::RpcError;
-use service::open_uploads::{OpenUploads, ReservedNumbers};
+use raft_server::open_uploads::{OpenUploads, ReservedNumbers};
 
 use super::core::placement::{self, Placement};
 use super::core::write_quota::{Chunk, PlannedAttempt, QuotaExhausted, QuotaLimits, WriteQuota};

@@ -12,9 +12,9 @@ use common::disk::Disk;
 use common::net::Listen;
 use common::task;
 use common::time::Clock;
+use raft_server::process::{Error, Process};
 use server::metrics::{MetricTable, register_connections};
 use server::seams::Seams;
-use service::process::{Error, Process};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 

@@ -12,8 +12,8 @@ use proto::control::{GroupClient, RemoteGroup};
 use proto::error::RpcError;
 use proto::kv_log::v1::Placement;
 use proto::ticket::Body;
+use raft_server::process::{Error, Process};
 use server::seams::Seams;
-use service::process::{Error, Process};
 use tokio::runtime::Handle;
 
 use crate::cluster::store::kv_placement;

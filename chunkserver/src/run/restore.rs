@@ -8,9 +8,9 @@ use common::tls::Identity;
 use consensus::rebuild::StoppedMember;
 use consensus::{Restored, restore_member};
 use futures::future::BoxFuture;
+use raft_server::process::Error;
 use server::config::Invalid;
 use server::seams::Seams;
-use service::process::Error;
 
 use super::settings;
 use crate::cluster::ClusterMachine;

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt, TryStreamExt, stream};
 use proto::error::RpcError;
+use raft_server::recovery::end_of_lost_ids;
 use rusqlite::Connection;
 use s3_client::contents::{Contents, Label, Labels};
-use service::recovery::end_of_lost_ids;
 
 use super::verify::Round;
 use crate::cluster::core::strays::{Piece, TierRecord};

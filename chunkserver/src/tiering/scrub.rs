@@ -6,8 +6,8 @@
 use futures::{StreamExt, stream};
 use proto::error::RpcError;
 use proto::tier_log::v1::{Scrubbed, step::Step};
+use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
-use service::row::NUMBER_MAX;
 
 use super::verify::Round;
 use crate::cluster::store::tiering::{objects, scrub};

@@ -8,10 +8,10 @@ use cli::output::failure::Failure;
 use install::local::layout::{InstallationDir, absolute, installation_dir};
 use install::machine::local::LocalMachine;
 use proto::error::ErrorCode;
+use raft_server::encryption_metrics::EncryptionMetrics;
+use raft_server::raft_metrics::RaftMetrics;
 use serde_json::json;
 use server::metrics::{Description, Section, section};
-use service::encryption_metrics::EncryptionMetrics;
-use service::raft_metrics::RaftMetrics;
 
 const HEADER: &str = "\
 # Metrics

@@ -2,8 +2,8 @@
 
 use cli::output::failure::Failure;
 use proto::error::ErrorCode;
-use service::backup::stored::Error;
-use service::backup::writer::WriteError;
+use raft_server::backup::stored::Error;
+use raft_server::backup::writer::WriteError;
 
 pub fn to_failure(error: Error) -> Failure {
     match &error {

@@ -24,8 +24,8 @@ use common::ids::NodeId;
 use common::time::Clock;
 use futures::future::BoxFuture;
 use proto::error::ErrorCode;
+use raft_server::process::Error;
 use server::readiness::Readiness;
-use service::process::Error;
 
 const QUORUM_POLL_PERIOD: Duration = Duration::from_millis(100);
 

@@ -3,7 +3,7 @@
 //! **Owns**: listeners and their connection limits, the path of a request (admission, metrics, time limit), background
 //! loops, metric tables, the HTTP endpoint for probes and metrics, and reading the limits of the process's cgroup.
 //!
-//! **Never knows**: Raft, SQLite, or the meaning of a request. The `service` crate adds the Raft-backed parts.
+//! **Never knows**: Raft, SQLite, or the meaning of a request. The `raft_server` crate adds those parts.
 //!
 //! Read [`control`] first, then [`dispatch`].
 

@@ -51,7 +51,7 @@ fn a_flood_is_trimmed_without_evicting_permission_changes() {
     assert!(eviction::needs_trim(&group.tables, 8000).unwrap());
     group.run(Command::TrimAudit(log::TrimAudit { bytes_max: 8000 })).unwrap();
     assert!(!eviction::needs_trim(&group.tables, 8000).unwrap());
-    let stored: u64 = service::row::one(&group.tables, "SELECT sum(20 + length(record)) FROM audit", []).unwrap();
+    let stored: u64 = raft_server::row::one(&group.tables, "SELECT sum(20 + length(record)) FROM audit", []).unwrap();
     assert_eq!(audit_log::size_bytes(&group.tables).unwrap(), stored);
     let kept = |line: &str| lines(&group, 0).iter().any(|found| found == line);
     assert!(kept("ada grant.add /ada/shared") && kept("bob mkdir /bob/499") && kept("bob mkdir /ada/499 denied"));
@@ -140,7 +140,7 @@ fn two_floods_share_their_class_and_the_index_matches_the_log() {
     }
     let kept = |prefix: &str| lines(&group, 0).iter().filter(|line| line.starts_with(prefix)).count();
     assert!(kept("ada copy") > 20 && kept("ada copy").abs_diff(kept("bob copy")) <= 4);
-    let total = |query: &str| service::row::one::<u64>(&group.tables, query, []).unwrap();
+    let total = |query: &str| raft_server::row::one::<u64>(&group.tables, query, []).unwrap();
     assert_eq!(audit_log::size_bytes(&group.tables).unwrap(), total("SELECT sum(20 + length(record)) FROM audit"));
     let stored = total("SELECT sum(20 + length(record)) FROM audit WHERE position >> 55 = 6");
     for table in ["audit_classes", "audit_users", "audit_index"] {

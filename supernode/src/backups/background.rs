@@ -8,10 +8,10 @@ use common::error::{Kind, chain};
 use common::ids::Epoch;
 use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1::recovery::Step::{ForgetBackup, RecordBackup};
+use raft_server::backup::stored::{self, Author};
+use raft_server::backup::writer::{WriteError, Writer};
 use s3_client::bucket::Buckets;
 use server::background::Step;
-use service::backup::stored::{self, Author};
-use service::backup::writer::{WriteError, Writer};
 
 use crate::context::Context;
 use crate::enrollment;

@@ -8,7 +8,7 @@ use proto::backup::v1::{ReadSnapshotRequest, SnapshotPiece};
 use proto::control::CallSpec;
 use proto::error::{ErrorCode, RpcError};
 use proto::kv::v1::ReadShardRequest;
-use service::backup::stored::parse_shard_group;
+use raft_server::backup::stored::parse_shard_group;
 
 use crate::context::Context;
 use crate::context::clusters::{PATIENCE, endpoints, remote_group};

@@ -27,7 +27,7 @@ impl Context {
 
     pub(crate) async fn backup_status(&self) -> Result<BackupStatus, RpcError> {
         let (latest, is_unconfirmed) = self
-            .read_local(|tables| Ok((backup::LATEST.get(tables)?, service::recovery::is_unconfirmed(tables)?)))
+            .read_local(|tables| Ok((backup::LATEST.get(tables)?, raft_server::recovery::is_unconfirmed(tables)?)))
             .await?;
         let mut unconfirmed = Vec::from_iter(is_unconfirmed.then(|| proto::SUPERNODES.to_owned()));
         let (clusters, reports) = (self.active_clusters().await?, self.reports.all(self.policy()));

@@ -7,7 +7,7 @@ use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::ticket::v1 as ticket;
-use service::row::NUMBER_MAX;
+use raft_server::row::NUMBER_MAX;
 
 use crate::context::memory::cluster_reports::ClusterReports;
 use crate::core::key_id::AccessKeyId;

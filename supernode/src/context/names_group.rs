@@ -314,7 +314,7 @@ impl From<Refusal> for RpcError {
 
 /// Converts an error of the names group into the error that the caller gets.
 pub(crate) fn group_error(error: consensus::Error) -> RpcError {
-    let error = service::group_error::group_error(&error);
+    let error = raft_server::group_error::group_error(&error);
     let wait = if error.kind.is_passing() { RETRY_AFTER } else { Duration::ZERO };
     error.retry_after(wait)
 }

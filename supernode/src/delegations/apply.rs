@@ -5,7 +5,7 @@ use proto::mounts::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_delegations::Change;
 use proto::names_log::v1::reply::Body as Reply;
-use service::row::{Encoded, NUMBER_MAX, TableRow};
+use raft_server::row::{Encoded, NUMBER_MAX, TableRow};
 
 use crate::core::delegation::demand::prefix_of;
 use crate::core::refusal::Refusal;

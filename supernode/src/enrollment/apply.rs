@@ -13,7 +13,7 @@ use proto::machines::invitation_id;
 use proto::machines::v1::InviteRequest;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_machines::Change;
-use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql, unreadable};
+use raft_server::row::{self, Encoded, NUMBER_MAX, TableRow, sql, unreadable};
 
 use super::audit::role_names;
 use super::settings;

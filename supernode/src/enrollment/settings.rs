@@ -4,8 +4,8 @@ use common::error::Kind;
 use proto::error::ErrorCode;
 use proto::machines::v1::{ChangeSettingRequest, MachineSettings, Setting};
 use proto::machines::{SETTING_KEY_BYTES_MAX, SETTING_VALUE_BYTES_MAX, is_local_setting, is_setting_for};
+use raft_server::row;
 use rusqlite::Connection;
-use service::row;
 
 use super::core::rollout;
 use super::tables::{self, Machine};

@@ -6,8 +6,8 @@ use common::time::ClusterTime;
 use proto::error::ErrorCode;
 use proto::machines::v1::InviteRequest;
 use proto::names_log::v1 as log;
+use raft_server::row::{self, Encoded, FromRow, TableRow};
 use rusqlite::{Connection, Params};
-use service::row::{self, Encoded, FromRow, TableRow};
 
 use super::core::admission::numbered_name;
 use crate::core::refusal::Refusal;
@@ -17,14 +17,14 @@ use crate::model::schema;
 
 const MACHINES_MAX: u64 = 256;
 
-service::row! {
+raft_server::row! {
     pub(super) struct StoredAuthority in authority {
         pub(super) ca_pem: String,
         pub(super) keys_pem: String,
     }
 }
 
-service::row! {
+raft_server::row! {
     pub(super) struct Invitation in invitations {
         pub(super) secret_digest: Vec<u8>,
         pub(super) terms: Encoded<InviteRequest>,
@@ -34,7 +34,7 @@ service::row! {
     }
 }
 
-service::row! {
+raft_server::row! {
     pub(super) struct Machine in machines {
         pub(super) id: String = machine_id,
         pub(super) name: String,

@@ -13,7 +13,7 @@ use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::objects::v1::VersioningState;
 use proto::objects::v1::change::Action;
-use service::cluster_levels;
+use raft_server::cluster_levels;
 
 use super::admission;
 use super::policies::Policies;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use common::time::ClusterTime;
 use proto::names_log::v1 as log;
+use raft_server::row::TableRow;
 use rusqlite::Connection;
-use service::row::TableRow;
 
 use super::plan::{may_begin, open_session};
 use crate::core::refusal::Refusal;

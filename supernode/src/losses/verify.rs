@@ -13,8 +13,8 @@ use proto::backup::v1::cluster_request::Question;
 use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
+use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
-use service::row::NUMBER_MAX;
 
 use crate::context::Context;
 use crate::model::clusters::cluster::{self, Cluster, ClusterNumber};

@@ -25,7 +25,7 @@ use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
-use service::row::unreadable;
+use raft_server::row::unreadable;
 
 use super::{change_access, numbers, recalls, rpc_reply};
 use crate::access::apply::{

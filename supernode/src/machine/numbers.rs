@@ -8,7 +8,7 @@ use proto::buckets::v1::change_snapshot_request::Action as SnapshotAction;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
-use service::row::NUMBER_MAX;
+use raft_server::row::NUMBER_MAX;
 
 use crate::core::refusal::Refusal;
 

@@ -21,8 +21,8 @@ use std::collections::BTreeMap;
 use common::ids::{BucketId, DirectoryId, UserId};
 use proto::names_log::v1::MetadataList;
 use proto::objects::v1::BucketSettings;
+use raft_server::counter::Counter;
 use rusqlite::Connection;
-use service::counter::Counter;
 
 use crate::core::next_step::ClusterPolicy;
 use crate::model::error::ApplyError;
@@ -46,7 +46,7 @@ pub(super) struct Buckets {
     pub(super) has_entry_grants: BTreeMap<BucketId, bool>,
 }
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Copy)]
     pub(super) struct BucketRow in buckets {
         pub(super) id: BucketId = bucket_id,

@@ -3,9 +3,9 @@
 //! The migrations up to level `OBJECTS` also set a counter each to 1. Only older builds read these counters.
 
 use common::ids::UploadId;
+use raft_server::counter::Counter;
+use raft_server::row::amount;
 use rusqlite::Connection;
-use service::counter::Counter;
-use service::row::amount;
 
 use crate::model::command_cache::{self, CounterValue};
 

@@ -6,7 +6,7 @@ use common::path::RemotePath;
 use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
-use service::row::{self, sql};
+use raft_server::row::{self, sql};
 
 use crate::core::metadata::Limits;
 use crate::core::permission::{Action, Caller, check};

@@ -5,8 +5,8 @@ use common::ids::{IdempotencyKey, UserId};
 use common::time::ClusterTime;
 use prost::Message;
 use proto::names_log::v1 as log;
+use raft_server::row::{self, Encoded, TableRow, amount, sql, unreadable};
 use rusqlite::Connection;
-use service::row::{self, Encoded, TableRow, amount, sql, unreadable};
 
 use crate::core::dedupe;
 use crate::core::refusal::Refusal;
@@ -16,7 +16,7 @@ use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::fields::parse_key;
 
-service::row! {
+raft_server::row! {
     /// A request with its stored reply.
     pub(crate) struct Request in requests {
         user: UserId = user_id,

@@ -3,8 +3,8 @@
 use common::path::RemotePath;
 use proto::names::v1::{PatchStatus, SnapshotStatus};
 use proto::rights::Rights;
+use raft_server::row;
 use rusqlite::Connection;
-use service::row;
 
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;

@@ -13,7 +13,7 @@ use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::objects::v1::Write;
 use proto::objects::v1::change::Action;
-use service::row;
+use raft_server::row;
 
 use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup};
 use crate::model::clusters::backlog::{self, Position, TaskKind};

@@ -15,9 +15,9 @@ use proto::backup::v1::{VerifyVersions, VersionToVerify};
 use proto::error::RpcError;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
+use raft_server::cluster_levels;
 use rusqlite::Connection;
 use server::background::Step;
-use service::cluster_levels;
 
 use crate::context::Context;
 use crate::model::clusters::backlog::{self, Position, TaskKind};

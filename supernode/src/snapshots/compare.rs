@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use common::ids::{BucketId, DirectoryId, VersionId};
 use proto::objects::v1::Attributes;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::core::node::Content;
 use crate::model::buckets::bucket::Bucket;

@@ -13,8 +13,8 @@ use proto::error::ErrorCode;
 use proto::mounts::v1::Inode;
 use proto::objects::v1::Attributes;
 use proto::rights::Rights;
+use raft_server::row::{self, Encoded, TableRow, sql, unreadable};
 use rusqlite::Connection;
-use service::row::{self, Encoded, TableRow, sql, unreadable};
 
 use super::compare::{Comparison, Pair, Visitor, entry_at};
 use crate::core::node::Content;
@@ -43,7 +43,7 @@ use crate::model::write::writer::{Timing, Writer};
 /// The names and extents that one step handles.
 const ROWS_PER_STEP: u32 = if cfg!(test) { 4 } else { 250 };
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(super) struct Restore in snapshot_restores {
         bucket: BucketId = bucket_id,

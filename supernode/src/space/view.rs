@@ -5,8 +5,8 @@
 use proto::error::RpcError;
 use proto::names::v1::{ClusterStatus, LimitingDisk, RefusedWrites, SpaceStatus};
 use proto::rights::Rights;
+use raft_server::row;
 use rusqlite::Connection;
-use service::row;
 
 use crate::context::Context;
 use crate::context::login_session::LoginSession;

@@ -11,8 +11,8 @@ use proto::audit::v1::Record;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::rights::{GROUPS_MAX, GROUPS_PER_USER_MAX};
+use raft_server::row::{self, NUMBER_MAX, sql, unreadable};
 use rusqlite::Connection;
-use service::row::{self, NUMBER_MAX, sql, unreadable};
 
 use super::core::names;
 use crate::access::apply::{create_user, groups};

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use common::error::Kind;
 use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
 use serde_json::Value;
-use service::row::{self, sql};
 
 use super::core::spelling;
 use crate::config::{Sso, issuers};

@@ -5,7 +5,7 @@
 use common::error::Kind;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
-use service::row::{self, sql};
+use raft_server::row::{self, sql};
 
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;

@@ -6,7 +6,7 @@ use proto::account::check_name_of;
 use proto::error::ErrorCode;
 use proto::kv::{SHARDS_MAX, STORES_MAX};
 use proto::names_log::v1 as log;
-use service::row::{self, sql};
+use raft_server::row::{self, sql};
 
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;

@@ -10,11 +10,11 @@ use proto::names_log::v1::command::Body as Command;
 use proto::registry::v1 as registry;
 use proto::tier::v1 as wire;
 use proto::tier::v1::change::Change;
+use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
 use s3_client::bucket::Buckets;
 use s3_client::deletion::Retained;
 use server::admission::busy;
-use service::row::NUMBER_MAX;
 
 use super::apply::validate as validate_tier_change;
 use super::{rivals, secrets, takeover, tier_status};

@@ -6,8 +6,8 @@ use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::tier::v1::AddTier;
 use proto::tier::v1::change::Change;
+use raft_server::row::Encoded;
 use rusqlite::Connection;
-use service::row::Encoded;
 
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;

@@ -4,8 +4,8 @@ use common::ids::VersionId;
 use common::path::RemotePath;
 use common::time::ClusterTime;
 use proto::rights::Rights;
+use raft_server::row::unreadable;
 use rusqlite::Connection;
-use service::row::unreadable;
 
 use crate::core::node::Content;
 use crate::core::permission::Caller;

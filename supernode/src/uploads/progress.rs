@@ -6,8 +6,8 @@ use common::error::Kind;
 use common::ids::{UploadId, UserId};
 use proto::error::ErrorCode;
 use proto::rights::Rights;
+use raft_server::row::{self, sql, unreadable};
 use rusqlite::Connection;
-use service::row::{self, sql, unreadable};
 
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
@@ -15,7 +15,7 @@ use crate::model::access::rules;
 use crate::model::error::ApplyError;
 use crate::model::uploads::session::{self, UploadSession};
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Progress in upload_progress {
         pub(crate) upload: UploadId = upload_id,

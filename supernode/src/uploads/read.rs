@@ -5,8 +5,8 @@ use common::lifecycle::Session as State;
 use common::time::ClusterTime;
 use proto::metadata::{EXECUTABLE, NT_ACL, OF_ACCESS, OF_ACLS};
 use proto::ticket::Principal;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use super::apply::forget::may_be_forgotten;
 use crate::core::refusal::Refusal;

@@ -8,9 +8,9 @@ use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::webhooks::v1::change::Action;
 use proto::webhooks::v1::{Add, Change, ChangeWebhookReply, Resume};
+use raft_server::recovery::TIMELINE;
+use raft_server::row::Encoded;
 use rusqlite::Connection;
-use service::recovery::TIMELINE;
-use service::row::Encoded;
 
 use crate::core::permission::{self, check};
 use crate::core::refusal::Refusal;

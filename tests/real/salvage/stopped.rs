@@ -111,7 +111,7 @@ impl StoppedInstallation {
             "SELECT (rootpage - 1) * page_size FROM sqlite_schema, pragma_page_size WHERE rootpage > 0 AND {condition}"
         );
         let tables = rusqlite::Connection::open(&state).unwrap();
-        let offsets = service::row::all::<u32>(&tables, &query, []).unwrap();
+        let offsets = raft_server::row::all::<u32>(&tables, &query, []).unwrap();
         drop(tables);
         assert!(!offsets.is_empty(), "{condition}");
         let mut bytes = std::fs::read(&state).unwrap();

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use dbfs_tests::{Caller, Foreground, Installation, Ran, Shape, dbfs_binary, signal, until};
 use proto::raft_log::v1::Position;
+use raft_server::row;
 use serde::{Deserialize, Serialize};
-use service::row;
 
 use super::members::{files_in, members_of, read_copy, unseal, wait_for_equal_tables};
 use super::{fixtures, pack, stop, unpack};

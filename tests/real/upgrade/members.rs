@@ -7,9 +7,9 @@ use common::checksum::crc64;
 use dbfs_tests::{Caller, Installation, Ran, Role, digest_of, is_ready, signal, until, write_generated};
 use prost::Message;
 use proto::raft_log::v1::{Identity, Stage};
+use raft_server::row;
 use rusqlite::Connection;
 use rusqlite::types::Value;
-use service::row;
 use walkdir::WalkDir;
 
 use super::{KEEP_CACHE, LENGTHS, STORE_KEY_FILE};

@@ -4,7 +4,7 @@ use proto::backup::v1::Divergence;
 use proto::kv::v1::{ReplicaState, ReplicaStatus, ShardStatus, StoreStatus};
 use proto::kv_log::v1::{Placement, ReplicaPlacement, ShardPlacement};
 use proto::nodes::v1::{KvDirectory, KvLostShard, KvNode, KvReplicaReport, KvReport};
-use service::backup::stored::shard_group;
+use raft_server::backup::stored::shard_group;
 
 use super::loss;
 use super::nodes::{Availability, Nodes};

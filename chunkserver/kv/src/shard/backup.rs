@@ -1,8 +1,8 @@
 //! Reads the keys in the backup of a shard.
 
 use common::time::{Clock, WallTime};
+use raft_server::row::Column;
 use rusqlite::Connection;
-use service::row::Column;
 
 use super::tables::Totals;
 

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use proto::kv::v1::operation::{Change, Condition};
 use proto::kv::v1::{Batch, BatchReply, Delete, ExecuteReply, Expire, Operation, OperationResult, Put, Refusal, Watch};
 use proto::kv::{BATCH_BYTES_MAX, VALUE_BYTES_MAX};
+use raft_server::row::{self, Column, sql};
 use rusqlite::{Connection, OptionalExtension};
-use service::row::{self, Column, sql};
 
 use super::tables::{Time, Totals};
 use super::{number, removals};

@@ -6,8 +6,8 @@
 //! Invariant: [`last_version`] is never too low. It refuses a watch wrongly only if, since the watch began, another key
 //! of the slot was written and removed, and then displaced by a third one.
 
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 /// Created by the first recorded removal.
 const SCHEMA: &str = "

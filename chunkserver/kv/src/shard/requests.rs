@@ -14,8 +14,8 @@ use proto::error::{ErrorCode, RpcError};
 use proto::kv::v1::{Batch, BatchReply, Refusal, ScanReply, ScanRequest, Watch, WriteId};
 use proto::kv::{BATCH_BYTES_MAX, VALUE_BYTES_MAX};
 use proto::kv_log::v1::{Command, Reply};
+use raft_server::group_error::group_error;
 use rusqlite::Connection;
-use service::group_error::group_error;
 
 use super::batch::{self, Failure, Keys};
 use super::machine::{RETRY_WINDOW_MILLIS, ShardMachine};

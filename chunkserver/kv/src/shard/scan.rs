@@ -3,8 +3,8 @@
 use proto::kv::v1::scan_request::Position;
 use proto::kv::v1::{Entry, ScanReply, ScanRequest};
 use proto::kv::{BATCH_BYTES_MAX, OPERATIONS_MAX};
+use raft_server::row::{Column, NUMBER_MAX, sql};
 use rusqlite::Connection;
-use service::row::{Column, NUMBER_MAX, sql};
 
 /// A page ends once its keys and values have this size.
 const PAGE_BYTES: usize = BATCH_BYTES_MAX / 4;

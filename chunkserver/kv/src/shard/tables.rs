@@ -3,8 +3,8 @@
 use prost::Message;
 use proto::kv::v1::WriteId;
 use proto::kv_log::v1::Reply;
+use raft_server::row::{self, Encoded, sql};
 use rusqlite::Connection;
-use service::row::{self, Encoded, sql};
 
 use super::{removals, upgrade};
 

@@ -17,9 +17,9 @@ use proto::cluster_log::v1::{ReserveNumbers, TouchUploads, command::Command, rep
 use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as wire;
 use proto::ticket::{Body, Principal};
+use raft_server::group_error::group_error;
+use raft_server::open_uploads::NUMBERS_RESERVED;
 use server::admission::busy;
-use service::group_error::group_error;
-use service::open_uploads::NUMBERS_RESERVED;
 
 use crate::cluster::Cluster;
 use crate::cluster::core::placement::{self, Avoided, Candidate, Placement, Refusal};

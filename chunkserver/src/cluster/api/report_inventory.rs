@@ -26,8 +26,8 @@ use proto::cluster_log::v1::{self as log, command::Command as C};
 use proto::erasure::chunk_of;
 use proto::error::{ErrorCode, RpcError};
 use proto::nodes::v1 as wire;
+use raft_server::recovery;
 use rusqlite::Connection;
-use service::recovery;
 
 use super::heartbeat::check_process;
 use super::{examination, strays};

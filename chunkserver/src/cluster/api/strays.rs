@@ -11,9 +11,9 @@ use proto::erasure::Fragment;
 use proto::error::RpcError;
 use proto::nodes::v1::{InventoryRequest, RecordQuery};
 use proto::{ASKED_CHUNK_BYTES_MIN, CHUNKS_PER_VERSION_MAX};
+use raft_server::recovery;
 use rusqlite::Connection;
 use server::admission::busy;
-use service::recovery;
 
 use super::examination;
 use crate::cluster::core::strays::{self, Assembly, Description, Piece};

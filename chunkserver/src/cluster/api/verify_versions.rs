@@ -9,8 +9,8 @@ use common::ids::VersionId;
 use common::time::Instant;
 use proto::backup::v1::{ClusterReply, VersionToVerify};
 use proto::error::RpcError;
+use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
-use service::row::NUMBER_MAX;
 
 use super::find_unreadable;
 use crate::cluster::Cluster;

@@ -6,8 +6,8 @@ use common::ids::{AttemptId, Digest, VersionId};
 use common::lifecycle::{Chunk, Replica, ReplicaEvent};
 use common::time::ClusterTime;
 use proto::erasure::Fragment;
+use raft_server::row::{self, amount, sql};
 use rusqlite::{Connection, params};
-use service::row::{self, amount, sql};
 
 use super::replica::{self, ReplicaRow};
 use super::{counter, disk};
@@ -19,9 +19,9 @@ pub(crate) enum Layout {
     Copies,
 }
 
-service::coded_column!(Layout { Copies = 1 });
+raft_server::coded_column!(Layout { Copies = 1 });
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub(crate) struct ChunkRow in chunks {
         /// The attempt that stored it.

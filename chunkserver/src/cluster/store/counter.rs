@@ -2,8 +2,8 @@
 
 use common::time::ClusterTime;
 use proto::cluster_log::v1 as log;
+use raft_server::counter::Counter;
 use rusqlite::Connection;
-use service::counter::Counter;
 
 use super::node;
 

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use common::ids::{DiskId, NodeId};
 use common::time::ClusterTime;
 use proto::cluster_log::v1 as log;
+use raft_server::row::{self, TableRow, amount, sql};
 use rusqlite::{Connection, params};
-use service::row::{self, TableRow, amount, sql};
 
 use super::counter;
 
@@ -17,9 +17,9 @@ pub(crate) enum DiskKind {
     Local,
 }
 
-service::coded_column!(DiskKind { Local = 1 });
+raft_server::coded_column!(DiskKind { Local = 1 });
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub(crate) struct DiskRow in disks {
         /// The disk's number in this log.

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use common::ids::{AttemptId, Generation, NodeId, ReplicaId};
 use common::time::ClusterTime;
+use raft_server::row::{self, sql};
 use rusqlite::{Connection, Params, params};
-use service::row::{self, sql};
 
 use super::replica::{self, ReplicaRow};
 use super::safeguard::{self, Target};

@@ -3,12 +3,12 @@
 use common::ids::KeyId;
 use common::time::ClusterTime;
 use proto::bulk::grant::{DataPlaneKey, DataPlaneKeys};
+use raft_server::row;
 use rusqlite::Connection;
-use service::row;
 
 pub(crate) const SECRET_BYTES: usize = 32;
 
-service::row! {
+raft_server::row! {
     /// A key with its secret, which only nodes of the cluster may see.
     pub(crate) struct KeyRow in keys {
         pub(crate) id: KeyId = key_id,

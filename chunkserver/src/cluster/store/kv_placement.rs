@@ -1,8 +1,8 @@
 //! The placements of key-value stores, one row per store.
 
 use proto::kv_log::v1::Placement;
+use raft_server::row::{self, Encoded, NUMBER_MAX, sql};
 use rusqlite::Connection;
-use service::row::{self, Encoded, NUMBER_MAX, sql};
 
 use super::safeguard::{self, Target};
 use super::upgrade;

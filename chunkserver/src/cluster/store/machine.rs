@@ -3,8 +3,8 @@
 use consensus::{CommandContext, DivergenceContext, FeatureLevel, Machine, RebuildContext, SpaceUse};
 use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::command::Command as C;
+use raft_server::cluster_levels;
 use rusqlite::Transaction;
-use service::cluster_levels;
 
 use super::apply::{ApplyContext, apply};
 use super::{schema, upgrade};

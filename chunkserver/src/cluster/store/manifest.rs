@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use common::ids::{AttemptId, Digest, NodeId, VersionId};
 use common::time::ClusterTime;
+use raft_server::row::{self, sql};
 use rusqlite::{Connection, params};
-use service::row::{self, sql};
 
 use super::chunk::{self, ChunkRow};
 use super::replica::ReplicaRow;
@@ -15,7 +15,7 @@ use super::version::VersionRow;
 use super::{replica, tiering, version};
 use crate::cluster::core::durability::Spread;
 
-service::row! {
+raft_server::row! {
     pub(super) struct ManifestRow in manifest {
         pub(super) version: VersionId,
         pub(super) index: u32 = idx,

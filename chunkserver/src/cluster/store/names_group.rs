@@ -2,8 +2,8 @@
 
 use common::ids::ClusterId;
 use proto::cluster_log::v1 as log;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 pub(crate) fn find(tables: &Connection) -> rusqlite::Result<Option<ClusterId>> {
     row::first(tables, "SELECT group_id FROM names_group", [])

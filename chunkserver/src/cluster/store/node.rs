@@ -6,8 +6,8 @@ use common::ids::NodeId;
 use common::lifecycle::{Node, NodeEvent};
 use common::time::ClusterTime;
 use consensus::Member;
+use raft_server::row::{self, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, TableRow, sql};
 
 /// Whether a node stores chunks that this cluster never planned.
 ///
@@ -24,9 +24,9 @@ pub(crate) enum UnplannedChunks {
     Accepted,
 }
 
-service::coded_column!(UnplannedChunks { Nothing = 1, Reported = 2, Accepted = 3 });
+raft_server::coded_column!(UnplannedChunks { Nothing = 1, Reported = 2, Accepted = 3 });
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub(crate) struct NodeRow in nodes {
         pub(crate) node: NodeId = node_id,

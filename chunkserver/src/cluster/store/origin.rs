@@ -3,8 +3,8 @@
 use common::ids::VersionId;
 use prost::Message;
 use proto::backup::v1::Origin;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 /// Stores the encoded origin of `version`, unless it is empty.
 pub(super) fn set(tables: &Connection, version: VersionId, origin: &[u8]) -> rusqlite::Result<()> {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use common::ids::{AttemptId, VersionId};
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use super::replica::ReplicaRow;
 use super::stripe::Stripe;

@@ -5,9 +5,9 @@ use common::lifecycle::{Replica, ReplicaEvent, Version};
 use consensus::{DivergenceContext, RebuildContext};
 use proto::backup::v1::{HistoryMark, StoredVersion};
 use proto::cluster_log::v1 as log;
+use raft_server::recovery;
+use raft_server::row::{self, NUMBER_MAX, sql};
 use rusqlite::Connection;
-use service::recovery;
-use service::row::{self, NUMBER_MAX, sql};
 
 use super::replica::{self};
 use super::tiering::objects::{self, ObjectState};

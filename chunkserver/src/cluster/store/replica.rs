@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use common::ids::{AttemptId, Generation, NodeId, ReplicaId};
 use common::lifecycle::Replica;
+use raft_server::row::{self, NUMBER_MAX, TableRow, sql};
 use rusqlite::{Connection, params};
-use service::row::{self, NUMBER_MAX, TableRow, sql};
 
 use super::replica_range;
 use crate::replica_sum::{ReplicaSum, range_of};
@@ -20,9 +20,9 @@ pub(crate) enum Role {
     Whole,
 }
 
-service::coded_column!(Role { Whole = 1 });
+raft_server::coded_column!(Role { Whole = 1 });
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub(crate) struct ReplicaRow in replicas {
         pub(crate) attempt: AttemptId,

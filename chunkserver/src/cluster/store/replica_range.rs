@@ -5,15 +5,15 @@
 //! vanished, and the log knows every replica that is there.
 
 use common::ids::AttemptId;
+use raft_server::row::{self, sql};
 use rusqlite::{Connection, params};
-use service::row::{self, sql};
 
 use crate::replica_sum::ReplicaSum;
 
 /// Limit on ranges compared per request.
 const RANGES_MAX: u32 = 20_000;
 
-service::row! {
+raft_server::row! {
     struct RangeRow in replica_sums {
         /// The first attempt of the range.
         first: AttemptId,

@@ -4,9 +4,9 @@
 //! unnecessary. The state machine calls this code, so a change in its results needs a new feature level.
 
 use common::ids::{AttemptId, DiskId, NodeId};
+use raft_server::recovery::{TIMELINE, is_reclaim_paused, is_unconfirmed};
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::recovery::{TIMELINE, is_reclaim_paused, is_unconfirmed};
-use service::row::{self, sql};
 
 use super::{node, upgrade};
 

@@ -12,9 +12,9 @@
 //! replicas differs from their replication factor, and the replicas that are being written or are damaged. Each range
 //! of attempts on a disk has a checksum of its replica list (`chunkserver/src/replica_sum.rs`).
 
+use raft_server::counter::Counter;
+use raft_server::row::unreadable;
 use rusqlite::Connection;
-use service::counter::Counter;
-use service::row::unreadable;
 
 /// The version of the tables that this build writes.
 const VERSION: u64 = 7;
@@ -159,7 +159,7 @@ pub(crate) fn create(tables: &Connection) -> rusqlite::Result<()> {
 #[cfg(test)]
 pub(crate) fn create_latest(tables: &Connection) -> rusqlite::Result<()> {
     use consensus::FeatureLevel;
-    use service::cluster_levels::LATEST;
+    use raft_server::cluster_levels::LATEST;
 
     create(tables)?;
     (2..=LATEST.get()).try_for_each(|level| super::upgrade::migrations::migrate(tables, FeatureLevel::new(level)))?;

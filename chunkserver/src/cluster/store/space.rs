@@ -1,8 +1,8 @@
 //! Sums what the cluster keeps on its disks.
 
 use proto::names::v1::ClusterSpace;
+use raft_server::row;
 use rusqlite::Connection;
-use service::row;
 
 use super::counter;
 

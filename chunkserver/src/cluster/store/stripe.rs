@@ -9,9 +9,9 @@
 use common::ids::{AttemptId, NodeId};
 use common::time::ClusterTime;
 use proto::erasure::{Code, chunk_of};
+use raft_server::row::{self, Column, TableRow, sql, unreadable};
 use rusqlite::Connection;
 use rusqlite::types::ToSqlOutput;
-use service::row::{self, Column, TableRow, sql, unreadable};
 
 use super::chunk::ChunkRow;
 use super::replica::{self, ReplicaRow};
@@ -30,7 +30,7 @@ pub(crate) enum Task {
     Release,
 }
 
-service::coded_column!(Task { None = 0, Begin = 1, Finish = 2, Revert = 3, Release = 4 });
+raft_server::coded_column!(Task { None = 0, Begin = 1, Finish = 2, Revert = 3, Release = 4 });
 
 /// An optional code as a column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,7 +47,7 @@ impl Column for StoredCode {
     }
 }
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub(crate) struct StripeRow in stripes {
         pub(crate) attempt: AttemptId,
@@ -198,7 +198,7 @@ pub(crate) fn lacks_fragments(
     }))
 }
 
-service::row! {
+raft_server::row! {
     /// The number and size of the chunks that are in the same state.
     pub(crate) struct Total in stripe_totals {
         pub(crate) wanted: StoredCode,

@@ -10,12 +10,12 @@ use common::ids::{ClusterUploadSeq, UploadId};
 use common::lifecycle::Upload;
 use common::time::ClusterTime;
 use proto::cluster_log::v1 as log;
+use raft_server::row::{self, sql};
 use rusqlite::{Connection, params};
-use service::row::{self, sql};
 
 use super::{counter, upgrade};
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub(crate) struct UploadRow in uploads {
         /// The upload's sequence number in this cluster.

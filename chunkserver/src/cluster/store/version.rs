@@ -9,13 +9,13 @@ use std::collections::BTreeSet;
 use common::ids::{ClusterUploadSeq, Digest, VersionId};
 use common::lifecycle::{ClusterMove, IllegalMove, Upload, Version, VersionEvent};
 use common::time::{ClusterTime, WallTime};
+use raft_server::row::{self, FromRow, sql};
 use rusqlite::{Connection, params};
-use service::row::{self, FromRow, sql};
 
 use super::chunk::Layout;
 use super::upload;
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub(crate) struct VersionRow in versions {
         pub(crate) version: VersionId,

@@ -7,8 +7,8 @@ use cli::encryption::{ask_servers, summarize};
 use cli::output::failure::Failure;
 use client::names::Installation;
 use common::encryption::{MasterKeys, key_file};
+use raft_server::backup::stored::{self, Backup};
 use role::config::Config;
-use service::backup::stored::{self, Backup};
 
 use super::finding::Finding;
 

@@ -11,9 +11,9 @@ use client::names::{NodeState, Report};
 use common::task;
 use common::time::Instant;
 use proto::backup::v1::{ListBackupsReply, ListBackupsRequest};
+use raft_server::backup::stored::{self, Author, Backup};
+use raft_server::backup::writer::Writer;
 use role::backup_failure::{to_failure, write_failure};
-use service::backup::stored::{self, Author, Backup};
-use service::backup::writer::Writer;
 use tokio::task::JoinHandle;
 
 use super::settings::Settings;

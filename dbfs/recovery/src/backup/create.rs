@@ -7,11 +7,11 @@ use cli::output::failure::Failure;
 use common::units::ByteCount;
 use proto::backup::v1::{ListBackupsReply, ListBackupsRequest, RecordBackupRequest};
 use proto::error::ErrorCode;
+use raft_server::backup::stored::MissingStore;
+use raft_server::backup::writer::Writer;
 use role::backup_failure::{to_failure, write_failure};
 use role::config::host;
 use serde_json::json;
-use service::backup::stored::MissingStore;
-use service::backup::writer::Writer;
 
 use super::keys;
 

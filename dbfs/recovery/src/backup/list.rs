@@ -9,10 +9,10 @@ use cli::output::human;
 use common::time::WallTime;
 use common::units::ByteCount;
 use proto::backup::v1::{BackupRecord, ListBackupsRequest};
+use raft_server::backup::stored::{self, Backup, Manifest};
 use role::backup_failure::to_failure;
 use role::config::host;
 use serde_json::{Value, json};
-use service::backup::stored::{self, Backup, Manifest};
 
 struct ListedBackup {
     record: BackupRecord,

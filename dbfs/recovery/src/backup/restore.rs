@@ -16,9 +16,9 @@ use consensus::rebuild::{Rebuild, StoppedMember};
 use install::local::layout::{Kind, installation_dir};
 use install::machine::local::{LocalMachine, StoppedMachine};
 use proto::error::ErrorCode;
+use raft_server::backup::stored::{self, Backup, Verified};
 use role::backup_failure::to_failure;
 use serde_json::json;
-use service::backup::stored::{self, Backup, Verified};
 
 use super::restore_store::{self, Request};
 use crate::stopped::{Server, commit_rebuild, group_failure};

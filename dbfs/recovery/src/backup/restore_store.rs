@@ -20,9 +20,9 @@ use consensus::rebuild::BackupFile;
 use futures::{StreamExt, TryStreamExt};
 use kv::BackupEntry;
 use proto::error::ErrorCode;
+use raft_server::backup::stored::{self, Backup, GroupCopy, StoreCopy};
 use role::backup_failure::to_failure;
 use serde_json::json;
-use service::backup::stored::{self, Backup, GroupCopy, StoreCopy};
 
 use super::{keys, shard_file};
 

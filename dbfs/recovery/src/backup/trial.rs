@@ -18,11 +18,11 @@ use common::time::{Clock, WallTime};
 use common::units::ByteCount;
 use consensus::copied::StateCopy;
 use proto::error::ErrorCode;
+use raft_server::backup::stored::{self, Backup, GroupCopy};
+use raft_server::row;
 use role::backup_failure::to_failure;
 use rusqlite::Connection;
 use serde::Serialize;
-use service::backup::stored::{self, Backup, GroupCopy};
-use service::row;
 
 use super::keys;
 

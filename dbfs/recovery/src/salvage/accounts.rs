@@ -16,7 +16,7 @@ use common::units::ByteCount;
 use proto::erasure::Code;
 use proto::error::ErrorCode;
 use proto::objects::v1::{BucketRules, BucketSettings, PublicAccessBlock};
-use service::row::{Encoded, FromRow};
+use raft_server::row::{Encoded, FromRow};
 
 use super::grants::GrantedPaths;
 use super::installation::Installation;

@@ -13,9 +13,9 @@ use common::ids::{AttemptId, Digest, VersionId};
 use common::path::RemotePath;
 use consensus::copied::{StateCopy, group_of};
 use proto::erasure::{Fragment, Label, chunk_of};
+use raft_server::row::{self, FromRow, TableRow, sql};
 use rusqlite::{Connection, Params};
 use s3_client::object::Record;
-use service::row::{self, FromRow, TableRow, sql};
 
 use super::names;
 use super::report::Report;
@@ -23,7 +23,7 @@ use super::sources::{Scratch, Sources};
 use super::tier_reader::{TierCopy, TierStore};
 use super::tiers::{TieredChunk, Tiers};
 
-service::row! {
+raft_server::row! {
     struct RecordRow in records {
         version: VersionId,
         index: u32 = idx,

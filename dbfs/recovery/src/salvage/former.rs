@@ -7,7 +7,7 @@ use cli::output::failure::Failure;
 use client::names::DeleteOptions;
 use common::path::RemotePath;
 use proto::names_log::v1::MetadataList;
-use service::row::{Encoded, sql};
+use raft_server::row::{Encoded, sql};
 
 use super::installation::Installation;
 use super::report::{Origin, damaged};

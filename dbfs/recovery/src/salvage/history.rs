@@ -16,7 +16,7 @@ use proto::objects::v1::change::Action;
 use proto::objects::v1::origin::Position;
 use proto::objects::v1::{self as wire, Attributes};
 use proto::objects::{KEY_BYTES_MAX, etag, is_name, path_of_key, split_key};
-use service::row::{Encoded, sql};
+use raft_server::row::{Encoded, sql};
 
 use super::copy::Copier;
 use super::file::FileContent;
@@ -28,7 +28,7 @@ use super::shares::SharedPaths;
 use super::tree::{Entry, Tree};
 use super::versioning::Versioning;
 
-service::row! {
+raft_server::row! {
     struct Row in history {
         bucket: String,
         key: String,

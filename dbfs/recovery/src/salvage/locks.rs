@@ -10,7 +10,7 @@ use common::ids::VersionId;
 use common::time::WallTime;
 use proto::names_log::v1::MetadataList;
 use proto::objects::v1::{Attributes, Retention};
-use service::row::{self, Encoded, sql};
+use raft_server::row::{self, Encoded, sql};
 
 use super::report::Origin;
 use super::tree::{Item, Tree};
@@ -49,7 +49,7 @@ pub(super) fn is_locked(tree: &Tree<'_>, item: &Item) -> bool {
     Lock::of(&attributes, item.origin, tree.report.began).is_some()
 }
 
-service::row! {
+raft_server::row! {
     pub(super) struct SnapshotLock in snapshots {
         pub(super) bucket: String,
         name: String,

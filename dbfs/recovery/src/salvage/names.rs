@@ -14,8 +14,8 @@ use common::ids::ClusterId;
 use consensus::Machine;
 use consensus::copied::{LogCopy, StateCopy, group_of, recorded_end};
 use proto::error::ErrorCode;
+use raft_server::row::{self, FromRow};
 use rusqlite::{Connection, Params};
-use service::row::{self, FromRow};
 use supernode::names_machine;
 
 use super::pre_release;

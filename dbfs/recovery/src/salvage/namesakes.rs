@@ -17,7 +17,7 @@ use super::installation::Installation;
 use super::mark::Mark;
 use super::names::Names;
 
-service::row! {
+raft_server::row! {
     pub(super) struct UserRow in users {
         pub(super) name: String,
         pub(super) password_hash: String,

@@ -9,11 +9,11 @@ use std::ops::Range;
 use bytes::Bytes;
 use common::ids::VersionId;
 use proto::names::v1::PatchRange;
+use raft_server::row::{self, sql};
 use rangemap::RangeMap;
 use rusqlite::Connection;
-use service::row::{self, sql};
 
-service::row! {
+raft_server::row! {
     struct PatchRow in patches {
         sequence: u64,
         start: u64 = start_bytes,

@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use cli::output::failure::Failure;
 use common::ids::VersionId;
 use common::path::RemotePath;
-use service::row::{self, NUMBER_MAX as LIVE, sql};
+use raft_server::row::{self, NUMBER_MAX as LIVE, sql};
 
 use super::report::{Origin, damaged};
 use super::tree::{Item, Tree};
 
-service::row! {
+raft_server::row! {
     struct Snapshot in snapshots {
         id: u64 = snapshot_id,
         name: String,
@@ -22,7 +22,7 @@ service::row! {
     }
 }
 
-service::row! {
+raft_server::row! {
     /// A file, a directory, or the absence of both.
     struct Entry in saved_entries {
         name: String,

@@ -15,12 +15,12 @@ use consensus::copied::StateCopy;
 use futures::{StreamExt, TryStreamExt, stream};
 use proto::backup::v1::Origin;
 use proto::tier::v1::{Definition, Location};
+use raft_server::row::{self, Encoded, FromRow};
 use rusqlite::Connection;
 use s3_client::bucket::{Bucket, Buckets};
 use s3_client::contents::{Contents, Labels};
 use s3_client::object::{directory, object_number};
 use s3_client::secret::{Secret, cluster_key};
-use service::row::{self, Encoded, FromRow};
 use tokio::runtime::Handle;
 
 use super::names::Names;
@@ -31,7 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// Limit on the objects whose labels are read at once.
 const READS_MAX: usize = 16;
 
-service::row! {
+raft_server::row! {
     struct TierRow in tiers {
         id: u64 = tier_id,
         name: String,
@@ -40,7 +40,7 @@ service::row! {
     }
 }
 
-service::row! {
+raft_server::row! {
     /// The record of a chunk in an object.
     pub(super) struct TieredChunk in tier_chunks {
         pub(super) attempt: AttemptId,

@@ -11,7 +11,7 @@ use proto::metadata::MODE;
 use proto::names_log::v1::MetadataList;
 use proto::objects::v1::Attributes;
 use proto::objects::{alias, is_name, path_of_key, remainder_of_alias, split_key};
-use service::row::{self, Encoded, sql};
+use raft_server::row::{self, Encoded, sql};
 
 use super::chunks::ChunkIndex;
 use super::content::Content;
@@ -90,7 +90,7 @@ impl Item {
     }
 }
 
-service::row! {
+raft_server::row! {
     struct VersionRow in versions {
         size_bytes: u64,
         digest: Digest,

@@ -10,7 +10,7 @@ use common::ids::{Digest, VersionId};
 use common::lifecycle::Version as State;
 use common::path::RemotePath;
 use consensus::copied::StateCopy;
-use service::row::{self, sql};
+use raft_server::row::{self, sql};
 
 use super::chunks::Replica;
 use super::content::Content;
@@ -43,7 +43,7 @@ pub(super) fn walk(tree: &mut Tree<'_>, sources: &Sources, scratch: &Scratch, vi
         clusters.extend(state.filter(|state| state.tables.table_exists(None, "manifest").unwrap_or(false)));
     }
     // Until their rebuild is confirmed, the supernodes may lack versions that a rebuilt cluster lacks too.
-    let is_rolled_back = service::recovery::is_unconfirmed(names.tables()).unwrap_or(false);
+    let is_rolled_back = raft_server::recovery::is_unconfirmed(names.tables()).unwrap_or(false);
     let has_names = names.is_intact && names.state.applied().is_some() && !is_rolled_back;
     for id in unknown.into_iter().rev() {
         let query = "SELECT state, size, digest FROM versions WHERE version = ?1";

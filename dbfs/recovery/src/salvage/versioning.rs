@@ -16,7 +16,7 @@ use proto::objects::v1::{
     BucketRules, BucketSettings, GetBucketSettingsReply, GetBucketSettingsRequest, HistoryLimits, LifecycleRule,
     ObjectLock, VersioningState,
 };
-use service::row::{self, Encoded};
+use raft_server::row::{self, Encoded};
 
 use super::installation::{Installation, Key};
 use super::names::Names;

@@ -6,7 +6,7 @@ use common::time::ClusterTime;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::rights::{KEYS_PER_USER_MAX, Rights};
-use service::row::{self, TableRow};
+use raft_server::row::{self, TableRow};
 use zeroize::Zeroizing;
 
 use super::grants::{check_scope, parse_rights, parse_scope_path};

@@ -5,8 +5,8 @@ use common::ids::UserId;
 use common::time::ClusterTime;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
+use raft_server::row::TableRow;
 use rusqlite::Connection;
-use service::row::TableRow;
 
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;

@@ -8,8 +8,8 @@ use proto::account::check_name_of;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::rights::{GROUPS_MAX, GROUPS_PER_USER_MAX};
+use raft_server::row::{self, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, TableRow, sql};
 
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;

@@ -3,7 +3,7 @@
 
 use common::error::Kind;
 use proto::error::ErrorCode;
-use service::row::{self, sql};
+use raft_server::row::{self, sql};
 
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;

@@ -2,7 +2,7 @@
 
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
-use service::row::{self, sql};
+use raft_server::row::{self, sql};
 
 use crate::core::refusal::Refusal;
 use crate::model::access::revocation;

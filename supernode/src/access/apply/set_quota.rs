@@ -2,7 +2,7 @@
 
 use common::ids::UserId;
 use proto::names_log::v1 as log;
-use service::row::{self, sql};
+use raft_server::row::{self, sql};
 
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;

@@ -10,7 +10,7 @@ use common::units::Span;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::rights::{GRANT_PATH_BYTES_MAX, Rights, SHARES_PER_USER_MAX};
-use service::row::{self, TableRow, sql};
+use raft_server::row::{self, TableRow, sql};
 
 use super::access_keys;
 use crate::core::key_id::AccessKeyId;

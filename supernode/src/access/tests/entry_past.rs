@@ -7,7 +7,7 @@ use proto::names_log::v1::command::Body as Command;
 use proto::objects::v1::ListObjectsRequest;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{self as objects, VersioningState};
-use service::row::NUMBER_MAX;
+use raft_server::row::NUMBER_MAX;
 
 use super::entry_grants::{EDITOR, HR, PAY, delete_key, ok, restore, restore_version, shared, trash};
 use crate::machine::fixture::TestGroup;

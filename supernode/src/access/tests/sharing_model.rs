@@ -262,7 +262,7 @@ impl Run {
             assert_eq!(listed, children, "sorted: {case}");
         }
 
-        let (mut items, mut next) = (Vec::new(), Some(service::row::NUMBER_MAX));
+        let (mut items, mut next) = (Vec::new(), Some(raft_server::row::NUMBER_MAX));
         while let Some(before) = next {
             let asked = trash::read::Listing { path: &path, before, limit: 4, rows_max: 7, parts: false };
             let page = trash::read::list(tables, own_caller, &asked, ClusterTime::default()).unwrap_or_default();

@@ -25,8 +25,8 @@ use proto::backup::v1::{ConfirmRecoveryReply, Origin, RecoveredFile};
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::objects::{PART_BYTES_MIN, path_of_key};
-use service::recovery::end_of_lost_ids;
-use service::row::{Encoded, NUMBER_MAX};
+use raft_server::recovery::end_of_lost_ids;
+use raft_server::row::{Encoded, NUMBER_MAX};
 
 use crate::core::refusal::Refusal;
 use crate::model::access::user::{self, User};

@@ -7,8 +7,8 @@ use common::ids::{BucketId, VersionId};
 use common::path::RemotePath;
 use proto::backup::v1::Origin;
 use proto::objects::path_of_key;
+use raft_server::row::{self, unreadable};
 use rusqlite::Connection;
-use service::row::{self, unreadable};
 
 use crate::model::access::revoke_keys::BucketKeys;
 use crate::model::access::user::{self, User};

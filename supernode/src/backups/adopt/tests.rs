@@ -28,7 +28,7 @@ const BETA: [u8; 16] = [0xb2; 16];
 const TIMELINE: u64 = 1_000_000;
 
 pub(crate) fn read_tables(tables: &rusqlite::Connection) -> rusqlite::Result<()> {
-    service::row::all::<staged::Row>(tables, "SELECT * FROM adoptions", []).map(drop)
+    raft_server::row::all::<staged::Row>(tables, "SELECT * FROM adoptions", []).map(drop)
 }
 
 fn roll_back(group: &TestGroup) {

@@ -6,8 +6,8 @@ use proto::audit::v1::Record;
 use proto::backup::v1 as wire;
 use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1::recovery::Step;
+use raft_server::backup::stored::parse_shard_group;
 use rusqlite::Connection;
-use service::backup::stored::parse_shard_group;
 
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
@@ -59,7 +59,7 @@ pub(crate) async fn list(call: Call, _: wire::ListBackupsRequest) -> Result<wire
     let clusters = call.context.active_clusters().await?.into_iter().map(|cluster| cluster.name).collect();
     let (encrypted, key_without_backup) =
         (call.context.group.master_keys().is_some(), call.context.key_without_backup().await?);
-    let rolled_back = call.context.read_local(|tables| Ok(service::recovery::is_unconfirmed(tables)?)).await?;
+    let rolled_back = call.context.read_local(|tables| Ok(raft_server::recovery::is_unconfirmed(tables)?)).await?;
     let expiring_buckets = match rolled_back {
         true => call.scan(|tables| Ok(find_expiring_buckets(tables)?)).await?,
         false => Vec::new(),

@@ -49,7 +49,7 @@ pub(crate) async fn reconcile(call: Call, request: wire::ReconcileRequest) -> Re
     let cluster = context.active_cluster(&request.cluster).await?;
     convert::check_number(request.version_after)?;
     // A divergence leaves the index of digests to this step, because building it pauses a large group.
-    if request.version_after == 0 && call.read(|tables| Ok(service::recovery::DIVERGENCE.get(tables)?)).await? > 0 {
+    if request.version_after == 0 && call.read(|tables| Ok(raft_server::recovery::DIVERGENCE.get(tables)?)).await? > 0 {
         context.commit_recovery(None, Step::Reopen(Done {})).await?;
     }
     let mut next = request.clone();

@@ -7,7 +7,7 @@ use consensus::DivergenceContext;
 use proto::names_log::v1::command::Body as Command;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{BucketRules, Unit};
-use service::row::{self, Encoded, sql};
+use raft_server::row::{self, Encoded, sql};
 
 use super::{Watcher, fill, set_feed};
 use crate::machine::fixture::TestGroup;

@@ -19,9 +19,9 @@ use proto::names_log::v1::recovery::Step;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::registry::v1 as wire;
 use proto::release;
+use raft_server::cluster_levels::PREVIOUS_LEVEL;
+use raft_server::witness::MARKS_MAX;
 use rusqlite::Connection;
-use service::cluster_levels::PREVIOUS_LEVEL;
-use service::witness::MARKS_MAX;
 
 use crate::clusters::succession;
 use crate::context::call::Call;
@@ -254,8 +254,8 @@ fn read_pending_notices(tables: &Connection, id: ClusterId, now: ClusterTime) ->
     Ok(PendingNotices {
         tiers: tier_table::definitions(tables, &cluster)?,
         releases_forgotten: cluster.releases_recorded,
-        reclaim_paused: service::recovery::is_reclaim_paused(tables)?,
-        divergence: service::recovery::DIVERGENCE.get(tables)?,
+        reclaim_paused: raft_server::recovery::is_reclaim_paused(tables)?,
+        divergence: raft_server::recovery::DIVERGENCE.get(tables)?,
         timeline_proof: timeline_proof::create(tables)?,
         releases: releases
             .into_iter()

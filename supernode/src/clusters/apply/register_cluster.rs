@@ -10,7 +10,7 @@ use prost::bytes::Bytes;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::MemberKey;
-use service::row::{Encoded, TableRow};
+use raft_server::row::{Encoded, TableRow};
 
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
@@ -50,7 +50,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::RegisterCluster) -> Resu
     }
     // Start the release numbers at the timeline number. The names group may have lost releases in a rebuild, and the
     // cluster may already have recorded their numbers.
-    let releases = service::recovery::end_of_lost_ids(at.tables)?;
+    let releases = raft_server::recovery::end_of_lost_ids(at.tables)?;
     let row = Cluster {
         number: ClusterNumber::new(counter::CLUSTER.next(at.tables)?),
         id,

@@ -16,7 +16,7 @@ use common::time::Clock;
 use parking_lot::Mutex;
 use proto::audit::v1::Record;
 use proto::error::RpcError;
-use service::row::NUMBER_MAX;
+use raft_server::row::NUMBER_MAX;
 use tokio::sync::{Notify, oneshot};
 
 use crate::core::permission::ANONYMOUS_NAME;

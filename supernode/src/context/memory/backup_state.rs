@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 use proto::backup::v1::BackupStatus;
 use proto::control::RemoteGroup;
 use proto::tier::v1::Location;
+use raft_server::backup::exports::Exports;
 use s3_client::owner::Refresh;
-use service::backup::exports::Exports;
 
 #[derive(Default)]
 pub(crate) struct BackupState {

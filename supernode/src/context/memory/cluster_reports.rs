@@ -24,7 +24,7 @@ use proto::backup::v1::HistoryMark;
 use proto::error::ErrorCode;
 use proto::names::v1::{ClusterStatus, NodeState};
 use proto::no_space;
-use service::witness::Witness;
+use raft_server::witness::Witness;
 
 use crate::core::part_placement::{self, Choice, Part};
 use crate::core::placement::{Candidate, Policy, choose, load_bytes, refusal_reason};

@@ -21,7 +21,7 @@ use proto::error::RpcError;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
-use service::open_uploads::{FreeNumbers, NUMBERS_RESERVED, OpenUploads, ReservedNumbers};
+use raft_server::open_uploads::{FreeNumbers, NUMBERS_RESERVED, OpenUploads, ReservedNumbers};
 
 use crate::context::names_group::{NamesGroup, group_error, unexpected_reply};
 use crate::model::access::user::Opener;

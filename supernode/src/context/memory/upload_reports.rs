@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use common::ids::UploadId;
 use parking_lot::Mutex;
-use service::row::NUMBER_MAX;
+use raft_server::row::NUMBER_MAX;
 
 /// Further uploads are not recorded, which can only delay a purge.
 const UPLOADS_MAX: usize = 16_384;

@@ -9,8 +9,8 @@ use proto::machines::v1::LoginMachineRequest;
 use proto::names::v1::{LoginReply, ServerKind};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_machines::Change;
+use raft_server::row;
 use rusqlite::Connection;
-use service::row;
 
 use super::request::{command, proof_of};
 use crate::context::call::Call;

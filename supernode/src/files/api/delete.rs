@@ -7,8 +7,8 @@ use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
+use raft_server::transition::{after, before};
 use rusqlite::Connection;
-use service::transition::{after, before};
 
 use crate::context::call::Call;
 use crate::context::convert;

@@ -5,7 +5,7 @@ use proto::error::RpcError;
 use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
-use service::transition::{after, before};
+use raft_server::transition::{after, before};
 
 use super::make_directory::read_entry;
 use crate::context::call::Call;

@@ -4,8 +4,8 @@ use common::path::RemotePath;
 use common::time::ClusterTime;
 use proto::names::v1::EntryDetails;
 use proto::rights::Rights;
+use raft_server::row::{self, sql, unreadable};
 use rusqlite::Connection;
-use service::row::{self, sql, unreadable};
 
 use crate::core::permission::Caller;
 use crate::model::access::{entry_grant, grant, public, rules, share};

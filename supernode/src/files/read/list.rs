@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use common::ids::DirectoryId;
 use common::path::RemotePath;
 use proto::rights::Rights;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::core::bound::Bound;
 use crate::core::page;

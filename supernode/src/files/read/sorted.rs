@@ -11,8 +11,8 @@ use proto::error::ErrorCode;
 use proto::metadata::mtime_millis;
 use proto::names::v1::ListOrder;
 use proto::names_log::v1::Metadata;
+use raft_server::row::{FromRow, sql};
 use rusqlite::Connection;
-use service::row::{FromRow, sql};
 
 use super::list::{Listing, Page, join, start};
 use crate::core::bound::Bound;

@@ -5,7 +5,7 @@ use common::path::RemotePath;
 use common::time::ClusterTime;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
-use service::row::NUMBER_MAX;
+use raft_server::row::NUMBER_MAX;
 
 use super::list::{Listing, Page, flat, recursive};
 use crate::core::page;

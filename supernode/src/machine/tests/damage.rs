@@ -211,8 +211,8 @@ fn fill_gateway_tables(bench: &mut TestGroup, open: UploadId) {
 fn read_gateway_tables(tables: &Connection) -> rusqlite::Result<()> {
     share_target::below(tables, "/", ("", 0), ClusterTime::default(), 100)?;
     entry_grant::at(tables, "/ada/shared/")?;
-    service::row::all::<Period>(tables, "SELECT * FROM entry_periods", [])?;
-    service::row::all::<Save>(tables, "SELECT * FROM entry_saves", [])?;
+    raft_server::row::all::<Period>(tables, "SELECT * FROM entry_periods", [])?;
+    raft_server::row::all::<Save>(tables, "SELECT * FROM entry_saves", [])?;
     for one in user::after(tables, "", 100)? {
         share::of_user(tables, one.id)?;
         progress::used_bytes(tables, one.id)?;

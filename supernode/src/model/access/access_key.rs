@@ -5,15 +5,15 @@ use common::path::RemotePath;
 use common::time::ClusterTime;
 use consensus::level_of_tables;
 use proto::rights::Rights;
+use raft_server::row::{self, Column, amount, sql, unreadable};
 use rusqlite::types::ToSqlOutput;
 use rusqlite::{Connection, Row};
-use service::row::{self, Column, amount, sql, unreadable};
 
 use crate::core::key_id::AccessKeyId;
 use crate::model::access::key::Secret;
 use crate::model::upgrade::old_levels;
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct AccessKey in access_keys {
         pub(crate) id: AccessKeyId = key_id,

@@ -7,9 +7,9 @@ use common::ids::{BucketId, UserId};
 use common::path::RemotePath;
 use common::time::ClusterTime;
 use proto::rights::Rights;
+use raft_server::counter::Counter;
+use raft_server::row::{self, FromRow, TableRow, sql, unreadable};
 use rusqlite::Connection;
-use service::counter::Counter;
-use service::row::{self, FromRow, TableRow, sql, unreadable};
 
 use crate::core::node::NameIn;
 use crate::core::permission::Caller;
@@ -26,7 +26,7 @@ use crate::model::{command_cache, levels};
 const TABLES: AddedAt = AddedAt(levels::ENTRY_GRANTS);
 const IDS: Counter = Counter("entry_grant");
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct EntryGrant in entry_grants {
         pub(crate) id: u64 = grant_id,

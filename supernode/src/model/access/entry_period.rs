@@ -6,8 +6,8 @@
 
 use common::ids::BucketId;
 use proto::objects::key_of_path;
+use raft_server::row::{self, NUMBER_MAX, TableRow, sql, unreadable};
 use rusqlite::Connection;
-use service::row::{self, NUMBER_MAX, TableRow, sql, unreadable};
 
 use crate::core::tense::{Series, SeriesPosition};
 use crate::model::changes::feed;
@@ -24,7 +24,7 @@ pub(in crate::model) struct Subject<'a> {
     pub(super) prefix: &'a str,
 }
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Period in entry_periods {
         grant: u64 = grant_id,

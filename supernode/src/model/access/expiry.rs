@@ -8,8 +8,8 @@
 //! from these, also after a bucket has shortened a link.
 
 use common::time::ClusterTime;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::core::key_id::AccessKeyId;
 use crate::model::access::access_key::{self, AccessKey};

@@ -6,8 +6,8 @@ use common::ids::{BucketId, UserId};
 use common::path::RemotePath;
 use consensus::level_of_tables;
 use proto::rights::Rights;
+use raft_server::row::{self, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, TableRow, sql};
 
 use crate::core::visible::prefixes;
 use crate::model::access::group;
@@ -19,7 +19,7 @@ use crate::model::upgrade::old_levels;
 /// grant.
 const MANY_GRANTS: u32 = 8;
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Grant in grants {
         /// See [`prefix_of`].

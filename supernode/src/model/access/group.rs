@@ -1,10 +1,10 @@
 //! Rows of user groups and their members. A group's id is a [`UserId`] that no user has.
 
 use common::ids::UserId;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Group in user_groups {
         pub(crate) id: UserId = group_id,

@@ -2,9 +2,9 @@
 
 use common::ids::KeyId;
 use common::time::ClusterTime;
+use raft_server::row::{self, Column, TableRow};
 use rusqlite::types::ToSqlOutput;
 use rusqlite::{Connection, Row};
-use service::row::{self, Column, TableRow};
 use zeroize::Zeroizing;
 
 /// Number of keys kept. The previous key is kept so that its tickets stay valid until they expire.
@@ -12,7 +12,7 @@ const KEYS_KEPT: u32 = 2;
 
 pub(crate) const SEED_BYTES: usize = 32;
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Seed in signing_keys {
         pub(crate) id: KeyId = key_id,

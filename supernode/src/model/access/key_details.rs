@@ -2,9 +2,9 @@
 //!
 //! A chosen id is an alias: tokens, tickets and revocations still use the key's [`AccessKeyId`].
 
+use raft_server::row::{self, Column, sql};
 use rusqlite::types::ToSqlOutput;
 use rusqlite::{Connection, Row};
-use service::row::{self, Column, sql};
 use zeroize::Zeroizing;
 
 use crate::core::key_id::AccessKeyId;
@@ -14,7 +14,7 @@ use crate::model::upgrade::old_levels;
 
 const TABLES: AddedAt = AddedAt(old_levels::CHOSEN_KEYS);
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct KeyDetails in key_details {
         pub(crate) id: AccessKeyId = key_id,

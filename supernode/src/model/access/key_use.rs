@@ -4,8 +4,8 @@
 //! those records needs no commit of its own.
 
 use proto::audit::v1::Record;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::core::key_id::AccessKeyId;
 use crate::model::upgrade::added::AddedAt;

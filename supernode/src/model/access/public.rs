@@ -8,8 +8,8 @@ use common::path::RemotePath;
 use consensus::level_of_tables;
 use proto::objects::v1::PublicAccessBlock;
 use proto::rights::{GRANT_PATH_BYTES_MAX, Rights};
+use raft_server::row::{self, NUMBER_MAX, sql};
 use rusqlite::Connection;
-use service::row::{self, NUMBER_MAX, sql};
 
 use crate::core::visible::prefixes;
 use crate::model::access::entry_grant::EntryGrant;

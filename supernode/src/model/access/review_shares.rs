@@ -11,7 +11,7 @@ use common::time::ClusterTime;
 use proto::audit::v1::Source;
 use proto::names_log::v1::command::Body as Command;
 use proto::rights::Rights;
-use service::row;
+use raft_server::row;
 
 use crate::model::access::share::{self, Share};
 use crate::model::access::share_target::{self, Location, ShareTarget};

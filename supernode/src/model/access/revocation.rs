@@ -3,8 +3,8 @@
 
 use common::ids::UserId;
 use common::time::ClusterTime;
+use raft_server::row::{self, NUMBER_MAX, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, NUMBER_MAX, TableRow, sql};
 
 use crate::model::counter;
 
@@ -13,7 +13,7 @@ const LOGINS_PER_USER_MAX: u32 = 1000;
 /// Maximum number of expired rows that one command deletes.
 const EXPIRED_PER_COMMAND_MAX: u32 = 100;
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Revocation in revocations {
         pub(crate) sequence: u64,
@@ -34,7 +34,7 @@ pub(crate) fn end_all(tables: &Connection, user: UserId) -> rusqlite::Result<()>
          RETURNING token_generation",
         // Raise the generation above the timeline number. A rebuild may have lost earlier increases of the generation.
         // Tokens issued after those increases have generations below the timeline number, so they are revoked too.
-        (sql(user), sql(service::recovery::end_of_lost_ids(tables)?)),
+        (sql(user), sql(raft_server::recovery::end_of_lost_ids(tables)?)),
     )?;
     row::execute(tables, "DELETE FROM revocations WHERE user_id = ?1", [sql(user)])?;
     // Keep this revocation forever. Tickets may have been issued under an earlier configuration with a longer lifetime,

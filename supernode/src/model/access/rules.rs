@@ -7,8 +7,8 @@ use common::path::RemotePath;
 use consensus::level_of_tables;
 use proto::objects::is_name;
 use proto::rights::Rights;
+use raft_server::row::unreadable;
 use rusqlite::Connection;
-use service::row::unreadable;
 
 use crate::core::permission::{Action, Caller, Rules, check};
 use crate::core::refusal::Refusal;

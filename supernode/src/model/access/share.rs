@@ -11,8 +11,8 @@ use consensus::level_of_tables;
 use proto::audit::v1::{Record, Source};
 use proto::error::ErrorCode;
 use proto::rights::Rights;
+use raft_server::row::{self, sql, unreadable};
 use rusqlite::Connection;
-use service::row::{self, sql, unreadable};
 
 use crate::core::key_id::AccessKeyId;
 use crate::core::permission::Caller;
@@ -29,7 +29,7 @@ use crate::model::upgrade::old_levels;
 
 const TABLES: AddedAt = AddedAt(old_levels::SHARE_LINKS);
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct ShareRow in shares {
         pub(crate) id: AccessKeyId = key_id,

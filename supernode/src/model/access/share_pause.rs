@@ -6,8 +6,8 @@
 use common::ids::{Digest, UserId};
 use common::time::ClusterTime;
 use proto::rights::Rights;
+use raft_server::row::{self, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, TableRow, sql};
 
 use crate::core::key_id::AccessKeyId;
 use crate::model::access::share::Share;
@@ -16,7 +16,7 @@ use crate::model::schema;
 
 const PAST: ClusterTime = ClusterTime::from_millis(0);
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Copy, Debug)]
     pub(crate) struct Pause in share_pauses {
         pub(crate) id: AccessKeyId = key_id,

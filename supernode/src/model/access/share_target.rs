@@ -7,8 +7,8 @@ use common::ids::DirectoryId;
 use common::path::RemotePath;
 use common::time::ClusterTime;
 use proto::rights::Rights;
+use raft_server::row::{self, TableRow, sql, unreadable};
 use rusqlite::Connection;
-use service::row::{self, TableRow, sql, unreadable};
 
 use crate::core::key_id::AccessKeyId;
 use crate::core::node::NameIn;
@@ -22,7 +22,7 @@ use crate::model::upgrade::old_levels;
 
 const TABLES: AddedAt = AddedAt(old_levels::SHARE_TARGETS);
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct ShareTarget in share_targets {
         pub(crate) id: AccessKeyId = key_id,

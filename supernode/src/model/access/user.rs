@@ -6,8 +6,8 @@ use common::time::ClusterTime;
 use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::core::key_id::AccessKeyId;
 use crate::core::permission::{Action, Caller, check};
@@ -22,7 +22,7 @@ use crate::model::error::ApplyError;
 use crate::core::metadata::entry_weight;
 use crate::model::upgrade::old_levels;
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct User in users {
         pub(crate) id: UserId = user_id,

@@ -7,8 +7,8 @@
 use common::ids::UploadId;
 use prost::Message;
 use proto::audit::v1::{BatchId, Record, Source};
+use raft_server::row::{self, Encoded, amount, sql};
 use rusqlite::Connection;
-use service::row::{self, Encoded, amount, sql};
 
 use super::class::{CLASSES, Class};
 use crate::core::key_id::AccessKeyId;

@@ -6,7 +6,7 @@ use common::ids::UserId;
 use consensus::level_of_tables;
 use proto::audit::v1::{Record, Source};
 use proto::names_log::v1 as log;
-use service::row::{self, sql};
+use raft_server::row::{self, sql};
 
 use crate::core::key_id::AccessKeyId;
 use crate::model::apply_context::ApplyContext;

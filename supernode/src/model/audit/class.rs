@@ -6,8 +6,8 @@
 use consensus::level_of_tables;
 use proto::audit::v1::Record;
 use proto::rights::Rights;
+use raft_server::counter::Counter;
 use rusqlite::Connection;
-use service::counter::Counter;
 
 use crate::core::key_id::AccessKeyId;
 use crate::model::access::{access_key, user};

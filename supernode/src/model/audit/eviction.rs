@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 
 use consensus::level_of_tables;
 use proto::audit::v1::Record;
+use raft_server::row::{self, Encoded, amount, sql};
 use rusqlite::Connection;
-use service::row::{self, Encoded, amount, sql};
 
 use super::audit_log::{ROW_BYTES, SEQUENCE_MAX};
 use super::class::{CLASSES, Class};
@@ -23,7 +23,7 @@ const TRIM_ROWS_MAX: u32 = 1000;
 const ROUND_ROWS_MAX: u32 = 64;
 const ROUND_DIVISOR: u64 = 16;
 
-service::row! {
+raft_server::row! {
     /// The indexed part of a class.
     #[derive(Default)]
     struct Indexed in audit_classes {
@@ -32,7 +32,7 @@ service::row! {
     }
 }
 
-service::row! {
+raft_server::row! {
     /// The indexed records of one user in a class.
     struct Usage in audit_users {
         user_name: String,
@@ -40,7 +40,7 @@ service::row! {
     }
 }
 
-service::row! {
+raft_server::row! {
     struct IndexRow in audit_index {
         sequence: u64,
         bytes: u64,

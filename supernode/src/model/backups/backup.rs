@@ -2,9 +2,9 @@
 
 use common::time::ClusterTime;
 use proto::backup::v1::BackupRecord;
+use raft_server::counter::Counter;
+use raft_server::row::{self, Encoded, sql};
 use rusqlite::Connection;
-use service::counter::Counter;
-use service::row::{self, Encoded, sql};
 
 const RECORDS_MAX: u32 = 100;
 

@@ -10,8 +10,8 @@ use proto::backup::v1::{FoldOrigin, Origin, StoredVersion};
 use proto::metadata::OF_ACCESS;
 use proto::names_log::v1::MetadataList;
 use proto::objects::v1::Attributes;
+use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
-use service::row::NUMBER_MAX;
 
 use crate::model::buckets::bucket;
 use crate::model::clusters::location;

@@ -5,9 +5,9 @@ use common::lifecycle::Session;
 use common::time::ClusterTime;
 use consensus::{DivergenceContext, RebuildContext, level_of_tables};
 use proto::backup::v1::StoredVersion;
+use raft_server::counter::Counter;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::counter::Counter;
-use service::row::{self, sql};
 
 use crate::model::backups::origin;
 use crate::model::buckets::kv_store;
@@ -45,7 +45,7 @@ const IDS: [Counter; 10] = [
 pub(crate) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqlite::Result<()> {
     let first = at.timeline.get();
     let mut in_doubt = UPLOADS_CLOSED.get(tables)? + 1;
-    if service::recovery::is_unconfirmed(tables)? {
+    if raft_server::recovery::is_unconfirmed(tables)? {
         in_doubt = in_doubt.min(UPLOADS_IN_DOUBT.get(tables)?);
     }
     UPLOADS_IN_DOUBT.set(tables, abort_open_uploads(tables, at.now)?.into_iter().fold(in_doubt, u64::min))?;
@@ -58,7 +58,7 @@ pub(crate) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
     feed::start_timeline(tables, first)?;
     lost::close(tables, u64::MAX, at.now)?;
     lost::add(tables, UPLOAD.get(tables)? + 1, first, at.now)?;
-    service::recovery::begin(tables, at, &IDS)?;
+    raft_server::recovery::begin(tables, at, &IDS)?;
     realign_clusters(tables, first)?;
     // Only `adopt_copy` needs this index. Confirming the rebuild drops the index, so that it does not slow down later
     // publications.
@@ -70,7 +70,7 @@ pub(crate) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
 
 /// Treats the running group like a restored one. A reused upload id would name the chunks of another file.
 pub(crate) fn hold_content(tables: &Connection, at: &DivergenceContext) -> rusqlite::Result<()> {
-    if service::recovery::DIVERGENCE.get(tables)? == 0 {
+    if raft_server::recovery::DIVERGENCE.get(tables)? == 0 {
         abort_open_uploads(tables, at.now)?;
     }
     let unassigned = UPLOAD.get(tables)? + 1;
@@ -82,7 +82,7 @@ pub(crate) fn hold_content(tables: &Connection, at: &DivergenceContext) -> rusql
     counter::SNAPSHOTS_IN_DOUBT.set(tables, counter::SNAPSHOT.get(tables)?)?;
     counter::DIRECTORY.raise(tables, first)?;
     counter::DELEGATION.raise(tables, first)?;
-    service::recovery::begin_divergence(tables, first, &IDS)?;
+    raft_server::recovery::begin_divergence(tables, first, &IDS)?;
     realign_clusters(tables, first)
 }
 
@@ -131,17 +131,17 @@ pub(crate) fn doubt_cluster(tables: &Connection, cluster: ClusterNumber) -> rusq
 pub(crate) fn reopen(tables: &Connection) -> rusqlite::Result<()> {
     LOCATIONS_IN_DOUBT.set(tables, 1)?;
     tables.execute_batch(DIGEST_INDEX)?;
-    service::recovery::require_confirmation(tables)
+    raft_server::recovery::require_confirmation(tables)
 }
 
 pub(crate) fn confirm(tables: &Connection, now: ClusterTime) -> rusqlite::Result<()> {
-    if service::recovery::is_unconfirmed(tables)? {
+    if raft_server::recovery::is_unconfirmed(tables)? {
         grace::begin(tables, now)?;
     }
     LOCATIONS_IN_DOUBT.set(tables, 0)?;
     tables.execute_batch("DROP INDEX IF EXISTS versions_by_digest")?;
     scan::restart(tables)?;
-    service::recovery::confirm(tables)
+    raft_server::recovery::confirm(tables)
 }
 
 /// The latest timeline that `cluster` has reported.
@@ -190,7 +190,7 @@ pub(crate) fn is_being_released(tables: &Connection, cluster: ClusterNumber, id:
 /// copy. Commands that were lost in the rebuild may have copied the file to `cluster`, and then released the location
 /// that these tables still list (P6).
 pub(crate) fn adopt_copy(tables: &Connection, cluster: ClusterNumber, stored: &StoredVersion) -> rusqlite::Result<()> {
-    if !stored.published || stored.id > row::NUMBER_MAX || !service::recovery::is_unconfirmed(tables)? {
+    if !stored.published || stored.id > row::NUMBER_MAX || !raft_server::recovery::is_unconfirmed(tables)? {
         return Ok(());
     }
     let stored_as = VersionId::new(stored.id);

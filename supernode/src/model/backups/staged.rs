@@ -2,9 +2,9 @@
 
 use common::ids::{Digest, VersionId};
 use proto::backup::v1::{Origin, StoredVersion};
+use raft_server::recovery::{DIVERGENCE, TIMELINE, is_unconfirmed};
+use raft_server::row::{self, Encoded, NUMBER_MAX, TableRow, sql, unreadable};
 use rusqlite::Connection;
-use service::recovery::{DIVERGENCE, TIMELINE, is_unconfirmed};
-use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql, unreadable};
 
 use crate::core::limits::VERSION_BYTES_MAX;
 use crate::model::backups::{origin, recovery};
@@ -15,7 +15,7 @@ use crate::model::upgrade::added::AddedAt;
 use crate::model::upgrade::old_levels;
 use crate::model::versions::{loss_check, version};
 
-service::row! {
+raft_server::row! {
     pub(crate) struct Row in adoptions {
         stored_as: VersionId,
         cluster: ClusterNumber,

@@ -3,9 +3,9 @@
 //! The proof is a MAC under a signing key from before the rebuild, which both sides have and no node has. A bare claim
 //! would let one compromised node stop the supernodes permanently.
 
+use raft_server::recovery::TIMELINE;
+use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
-use service::recovery::TIMELINE;
-use service::row::NUMBER_MAX;
 
 use crate::model::access::key::{self, Seed};
 

@@ -3,8 +3,8 @@
 use common::ids::{BucketId, DirectoryId, UserId, VersionId};
 use common::path::RemotePath;
 use consensus::level_of_tables;
+use raft_server::row::{self, FromRow, next, sql};
 use rusqlite::{Connection, Row};
-use service::row::{self, FromRow, next, sql};
 
 use crate::model::access::user::{self, UsageDelta};
 use crate::model::command_cache::{self, BucketRow};
@@ -121,7 +121,7 @@ pub(crate) fn owner(connection: &Connection, bucket: BucketId) -> rusqlite::Resu
     row::one(connection, "SELECT owner FROM buckets WHERE bucket_id = ?1", [sql(bucket)])
 }
 
-service::row! {
+raft_server::row! {
     /// The settings and totals that level `SHARING` adds to a bucket.
     #[derive(Clone, Copy, Debug, Default)]
     pub(crate) struct Details in bucket_details {

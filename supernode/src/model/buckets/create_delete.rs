@@ -8,8 +8,8 @@ use common::ids::{BucketId, DirectoryId, UserId};
 use consensus::level_of_tables;
 use proto::COPIES_DEFAULT;
 use proto::error::ErrorCode;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;

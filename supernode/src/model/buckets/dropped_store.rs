@@ -8,8 +8,8 @@ use common::time::ClusterTime;
 use proto::error::ErrorCode;
 use proto::kv::v1::StoreDefinition;
 use proto::rights::Rights;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::core::refusal::Refusal;
 use crate::model::buckets::kv_store::KvStore;
@@ -21,7 +21,7 @@ use crate::model::upgrade::old_levels;
 
 const TABLES: AddedAt = AddedAt(old_levels::SAFEGUARDS);
 
-service::row! {
+raft_server::row! {
     /// A dropped store, with columns from `kv_stores` and `clusters`.
     #[derive(Clone, Debug)]
     pub(crate) struct DroppedStore in kv_dropped {

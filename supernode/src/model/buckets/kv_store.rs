@@ -5,8 +5,8 @@ use common::ids::{BucketId, ClusterId, UserId};
 use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::kv::v1::StoreDefinition;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::core::refusal::Refusal;
 use crate::model::buckets::bucket::Bucket;
@@ -17,7 +17,7 @@ use crate::model::upgrade::old_levels;
 
 const TABLES: AddedAt = AddedAt(old_levels::KV_STORES);
 
-service::row! {
+raft_server::row! {
     /// A store, with columns from `buckets` and `clusters`.
     #[derive(Clone, Debug)]
     pub(crate) struct KvStore in kv_stores {

@@ -3,8 +3,8 @@
 use common::ids::BucketId;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::core::refusal::Refusal;
 use crate::model::buckets::kv_store;

@@ -4,8 +4,8 @@ use common::ids::BucketId;
 use consensus::level_of_tables;
 use proto::erasure::v1::Policy;
 use proto::objects::v1::{BucketRules, BucketSettings};
+use raft_server::row::{self, Encoded, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, Encoded, TableRow, sql};
 
 use crate::model::buckets::bucket::Bucket;
 use crate::model::changes::feed;
@@ -16,7 +16,7 @@ use crate::model::upgrade::old_levels;
 
 const TABLES: AddedAt = AddedAt(old_levels::OBJECTS);
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Configuration in bucket_settings {
         pub(crate) bucket: BucketId = bucket_id,

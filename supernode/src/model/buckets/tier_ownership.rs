@@ -5,9 +5,9 @@
 //! so this also holds if an older build made it.
 
 use proto::tier::v1::Owner;
+use raft_server::recovery::TIMELINE;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::recovery::TIMELINE;
-use service::row::{self, sql};
 
 use crate::model::backups::recovery::cluster_timeline;
 use crate::model::clusters::cluster::{self, ClusterNumber};

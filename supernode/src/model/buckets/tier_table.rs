@@ -4,8 +4,8 @@ use common::error::Kind;
 use common::ids::{BucketId, ClusterId};
 use proto::error::ErrorCode;
 use proto::tier::v1 as wire;
+use raft_server::row::{self, Encoded, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, Encoded, TableRow, sql};
 
 use crate::core::refusal::Refusal;
 use crate::model::buckets::tier_ownership;
@@ -17,7 +17,7 @@ use crate::model::upgrade::old_levels;
 
 const TABLES: AddedAt = AddedAt(old_levels::TIERS);
 
-service::row! {
+raft_server::row! {
     #[derive(Clone)]
     pub(crate) struct Tier in tiers {
         pub(crate) id: u64 = tier_id,
@@ -30,7 +30,7 @@ service::row! {
     }
 }
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub(crate) struct Policy in bucket_tiers {
         pub(crate) bucket: BucketId = bucket_id,

@@ -14,8 +14,8 @@ use proto::erasure::{Code, v1 as erasure};
 use proto::error::ErrorCode;
 use proto::objects::v1::{BucketSettings, SnapshotSchedule, VersioningState};
 use proto::{COPIES_DEFAULT, COPIES_MAX};
+use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
-use service::row::NUMBER_MAX;
 
 use crate::core::next_step::ClusterPolicy;
 use crate::core::refusal::Refusal;

@@ -6,8 +6,8 @@
 use common::ids::{BucketId, UserId};
 use consensus::level_of_tables;
 use proto::objects::v1::BucketSettings;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::core::quota::Usage;
 use crate::model::buckets::bucket::{self, Bucket};

@@ -7,8 +7,8 @@ use common::time::ClusterTime;
 use prost::Message;
 use proto::changes::v1::Change;
 use proto::changes::v1::change::{Cause, Kind};
+use raft_server::row::{self, Encoded, FromRow, TableRow, sql, unreadable};
 use rusqlite::Connection;
-use service::row::{self, Encoded, FromRow, TableRow, sql, unreadable};
 
 use crate::model::access::key::{self, Secret};
 use crate::model::schema;
@@ -22,7 +22,7 @@ const SEQUENCES_PER_MILLISECOND: u64 = 1_000_000;
 /// Keeps a wrong clock from exhausting the sequence numbers.
 const WALL_MILLIS_MAX: u64 = 1 << 42;
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Feed in change_feeds {
         pub(crate) bucket: BucketId = bucket_id,
@@ -109,7 +109,7 @@ pub(in crate::model) fn reset(
     }
     // Applying a command has no source of randomness, but the key that signs tickets is random and secret.
     let seed = key::all(tables)?.into_iter().next().map_or_else(|| Secret(Default::default()), |seed| seed.secret);
-    let secret = derive(&seed, &[bucket.get(), revision, service::recovery::TIMELINE.get(tables)?]);
+    let secret = derive(&seed, &[bucket.get(), revision, raft_server::recovery::TIMELINE.get(tables)?]);
     let (head, bytes) = select(tables, bucket)?.map_or((0, 0), |feed| (feed.head, feed.bytes));
     Feed { bucket, is_open, secret, head, floor: head, bytes }.replace(tables)
 }

@@ -1,8 +1,8 @@
 //! Lists a directory with everything in it, for the feed's records of its move, deletion or restore.
 
 use common::ids::{DirectoryId, VersionId};
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::model::names::subtree_totals;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 use common::ids::BucketId;
 use common::time::ClusterTime;
 use proto::names_log::v1 as log;
+use raft_server::row::{self, NUMBER_MAX, sql};
 use rusqlite::Connection;
-use service::row::{self, NUMBER_MAX, sql};
 
 use super::feed::{self, Feed, ROW_BYTES};
 

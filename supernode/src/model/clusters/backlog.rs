@@ -2,8 +2,8 @@
 
 use common::ids::{UploadId, VersionId};
 use common::time::ClusterTime;
+use raft_server::row::{self, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, TableRow, sql};
 
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::condition;
@@ -26,7 +26,7 @@ pub(crate) enum TaskKind {
     /// A surplus location waits until the other locations have been read.
     Verify,
 }
-service::coded_column!(TaskKind { Copy = 1, Release = 2, Lost = 3, Verify = 4 });
+raft_server::coded_column!(TaskKind { Copy = 1, Release = 2, Lost = 3, Verify = 4 });
 
 impl TaskKind {
     pub(crate) const fn lacks_copy(self) -> bool {
@@ -41,7 +41,7 @@ pub(crate) struct Position {
     pub(crate) version: VersionId,
 }
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Copy, Debug, PartialEq)]
     pub(crate) struct Task in backlog {
         pub(crate) version: VersionId = version_id,
@@ -63,7 +63,7 @@ service::row! {
     }
 }
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Copy, Debug)]
     pub(crate) struct Total in backlog_totals {
         pub(crate) need: TaskKind,

@@ -2,9 +2,9 @@
 
 use common::ids::{ClusterGeneration, ClusterId, VersionId};
 use proto::names_log::v1 as log;
+use raft_server::row::{self, Column, Encoded, sql};
 use rusqlite::types::ToSqlOutput;
 use rusqlite::{Connection, Row};
-use service::row::{self, Column, Encoded, sql};
 
 /// A short id by which the tables refer to a cluster. It is never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -30,7 +30,7 @@ impl Column for ClusterNumber {
     }
 }
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug, PartialEq)]
     pub(crate) struct Cluster in clusters {
         pub(crate) number: ClusterNumber = cluster,

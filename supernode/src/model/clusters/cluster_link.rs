@@ -1,8 +1,8 @@
 //! The links of the cluster graph. Retiring a cluster deletes its links.
 
 use proto::names::v1::ClusterLink;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::model::clusters::cluster::ClusterNumber;
 

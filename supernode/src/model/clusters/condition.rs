@@ -4,12 +4,12 @@
 //! a version can therefore choose the target from the tables, without a second commit.
 
 use common::ids::ClusterId;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::model::clusters::cluster::ClusterNumber;
 
-service::row! {
+raft_server::row! {
     /// A cluster that is not retired. `id`, `name` and `site` come from the table `clusters`.
     #[derive(Clone, Debug)]
     pub(crate) struct ClusterCondition in cluster_conditions {

@@ -1,8 +1,8 @@
 //! Rows of sealed uploads whose publication waits for copies in other clusters.
 
 use common::ids::{BucketId, Digest, UploadId, VersionId};
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::model::clusters::backlog;
 use crate::model::clusters::location::{self, Location};
@@ -11,7 +11,7 @@ use crate::model::upgrade::old_levels;
 
 const TABLES: AddedAt = AddedAt(old_levels::REPLICATION);
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Copy, Debug)]
     pub(crate) struct HeldUpload in held_uploads {
         pub(crate) id: VersionId = version_id,

@@ -1,8 +1,8 @@
 //! The clusters that store each version.
 
 use common::ids::VersionId;
+use raft_server::row::{self, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, TableRow, sql};
 
 use crate::model::clusters::cluster::{self, ClusterNumber};
 use crate::model::upgrade::added::AddedAt;
@@ -11,7 +11,7 @@ use crate::model::uploads::moves;
 
 const TABLES: AddedAt = AddedAt(old_levels::REPLICATION);
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Copy, Debug)]
     pub(crate) struct Location in locations {
         pub(crate) version: VersionId = version_id,

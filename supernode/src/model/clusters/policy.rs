@@ -1,8 +1,8 @@
 //! The cluster policies of buckets.
 
 use common::ids::BucketId;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::core::next_step::ClusterPolicy;
 use crate::model::clusters::condition;

@@ -10,7 +10,7 @@ use common::ids::{UploadId, VersionId};
 use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
-use service::row::TableRow;
+use raft_server::row::TableRow;
 
 use crate::core::next_step::ClusterPolicy;
 use crate::core::refusal::Refusal;

@@ -2,9 +2,9 @@
 
 use common::ids::VersionId;
 use consensus::level_of_tables;
+use raft_server::counter::Counter;
+use raft_server::row::{self, NUMBER_MAX, sql};
 use rusqlite::Connection;
-use service::counter::Counter;
-use service::row::{self, NUMBER_MAX, sql};
 
 use crate::model::clusters::reconcile::Reconciler;
 use crate::model::counter::{BACKLOG_SCAN, VERSION_SCAN};

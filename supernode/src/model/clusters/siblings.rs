@@ -2,8 +2,8 @@
 
 use common::ids::VersionId;
 use consensus::level_of_tables;
+use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
-use service::row::NUMBER_MAX;
 
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::{backlog, location};

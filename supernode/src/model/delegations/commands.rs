@@ -11,7 +11,7 @@ use consensus::level_of_tables;
 use proto::mounts::v1::DelegationKind;
 use proto::names_log::v1::demand::Reach;
 use proto::names_log::v1::{Demand, Recall};
-use service::row;
+use raft_server::row;
 
 use super::queries::{self, Extent};
 use super::table;

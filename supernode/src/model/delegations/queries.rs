@@ -7,8 +7,8 @@ use proto::mounts::v1::{DelegationKind, UnsentScope};
 use proto::names_log::v1::demand::Reach;
 use proto::names_log::v1::{Demand, Recall};
 use proto::rights::Rights;
+use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
-use service::row::NUMBER_MAX;
 
 use super::table::{self, Delegation};
 use super::unsent::{Report, key_of};

@@ -8,9 +8,9 @@ use common::path::RemotePath;
 use proto::mounts::v1::DelegationKind;
 use proto::names_log::v1::demand::Reach;
 use proto::names_log::v1::{self as log, Demand, Recall};
+use raft_server::row::{self, Column, Encoded, NUMBER_MAX, sql, unreadable};
 use rusqlite::types::ToSqlOutput;
 use rusqlite::{Connection, Row};
-use service::row::{self, Column, Encoded, NUMBER_MAX, sql, unreadable};
 
 use crate::core::delegation::demand::prefix_of;
 use crate::core::delegation::timer::{Holder, Recalled};
@@ -35,7 +35,7 @@ impl Column for StoredKind {
     }
 }
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Delegation in delegations {
         pub(crate) bucket: BucketId = bucket_id,

@@ -9,8 +9,8 @@
 use common::path::RemotePath;
 use proto::error::ErrorCode;
 use proto::mounts::v1::{DelegationKind, UnsentChanges, UnsentPath, UnsentScope};
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use super::table::{Delegation, has_report};
 use crate::core::refusal::Refusal;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use common::ids::{BucketId, DirectoryId};
 use common::path::RemotePath;
+use raft_server::row::{self, NUMBER_MAX, sql, unreadable};
 use rusqlite::Connection;
-use service::row::{self, NUMBER_MAX, sql, unreadable};
 
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
@@ -18,7 +18,7 @@ use crate::model::upgrade::old_levels;
 
 const TABLES: AddedAt = AddedAt(old_levels::MOUNTS);
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Lock in locks {
         pub(crate) mount: u64 = mount_id,

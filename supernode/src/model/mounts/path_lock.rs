@@ -8,8 +8,8 @@ use common::error::Kind;
 use common::path::RemotePath;
 use common::time::ClusterTime;
 use proto::error::ErrorCode;
+use raft_server::row::sql;
 use rusqlite::Connection;
-use service::row::sql;
 
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;

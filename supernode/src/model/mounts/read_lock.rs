@@ -7,8 +7,8 @@
 
 use common::ids::BucketId;
 use common::path::RemotePath;
+use raft_server::row::sql;
 use rusqlite::Connection;
-use service::row::sql;
 
 use crate::model::apply_context::ApplyContext;
 use crate::model::mounts::lease;

@@ -9,8 +9,8 @@ use common::time::ClusterTime;
 use proto::error::ErrorCode;
 use proto::mounts::v1::MountDescription;
 use proto::rights::Rights;
+use raft_server::row::{self, Encoded, NUMBER_MAX, sql, unreadable};
 use rusqlite::Connection;
-use service::row::{self, Encoded, NUMBER_MAX, sql, unreadable};
 
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
@@ -21,7 +21,7 @@ use crate::model::error::ApplyError;
 /// How many mounts one change examines.
 const WRITERS_EXAMINED_MAX: u32 = 256;
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Mount in mounts {
         pub(crate) id: u64 = mount_id,

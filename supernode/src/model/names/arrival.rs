@@ -13,8 +13,8 @@ use common::ids::{BucketId, DirectoryId, VersionId};
 use consensus::level_of_tables;
 use proto::names_log::v1::MetadataList;
 use proto::objects::v1::Arrival;
+use raft_server::row::sql;
 use rusqlite::Connection;
-use service::row::sql;
 
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::Bucket;

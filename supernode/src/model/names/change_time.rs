@@ -7,8 +7,8 @@
 use common::ids::DirectoryId;
 use consensus::level_of_tables;
 use proto::names_log::v1::Commit;
+use raft_server::row::{self, Encoded, sql};
 use rusqlite::Connection;
-use service::row::{self, Encoded, sql};
 
 use crate::model::apply_context::ApplyContext;
 use crate::model::levels;

@@ -9,8 +9,8 @@ use proto::names::v1::EntryDetails;
 use proto::names_log::v1 as log;
 use proto::objects::v1::Attributes;
 use proto::rights::Rights;
+use raft_server::row::{self, Encoded, FromRow, next, sql};
 use rusqlite::{Connection, OptionalExtension, Row};
-use service::row::{self, Encoded, FromRow, next, sql};
 
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;

@@ -12,8 +12,8 @@ use common::ids::{BucketId, DirectoryId, UserId, VersionId};
 use common::path::RemotePath;
 use proto::mounts::LINKS_MAX;
 use proto::names_log::v1::Commit;
+use raft_server::row::{self, Encoded, NUMBER_MAX, TableRow, sql, unreadable};
 use rusqlite::Connection;
-use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql, unreadable};
 
 use crate::core::key_id::AccessKeyId;
 use crate::core::node::NameIn;
@@ -28,7 +28,7 @@ use crate::model::versions::version::{self, Version};
 
 const TABLES: AddedAt = AddedAt(old_levels::SAFEGUARDS);
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug, PartialEq)]
     pub(crate) struct FileName in file_names {
         pub(crate) number: u64,

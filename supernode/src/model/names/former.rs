@@ -13,8 +13,8 @@ use common::ids::{BucketId, Digest, DirectoryId, UserId};
 use common::time::ClusterTime;
 use proto::metadata::MODE;
 use proto::names_log::v1::{Metadata, MetadataList};
+use raft_server::row::{self, Encoded, NUMBER_MAX, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql};
 
 use crate::model::access::user;
 use crate::model::buckets::bucket::Bucket;
@@ -68,7 +68,7 @@ pub(crate) enum Past {
     Elsewhere,
 }
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Former in former_entries {
         bucket: BucketId = bucket_id,

@@ -5,8 +5,8 @@ use common::ids::{BucketId, UserId, VersionId};
 use common::time::ClusterTime;
 use proto::objects::v1::{Attributes, Origin};
 use proto::objects::{NULL_VERSION, version_id};
+use raft_server::row::{self, Encoded, NUMBER_MAX, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql};
 
 use crate::model::buckets::bucket;
 use crate::model::counter;
@@ -20,7 +20,7 @@ const TABLES: AddedAt = AddedAt(old_levels::OBJECTS);
 /// The number of older rows for which one insertion makes room.
 const SEQUENCE_GAP: u64 = if cfg!(test) { 2 } else { 1 << 24 };
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Record in history {
         pub(crate) bucket: BucketId = bucket_id,

@@ -7,12 +7,12 @@
 use common::ids::{BucketId, VersionId};
 use proto::objects::key_digest;
 use proto::objects::v1::Origin;
+use raft_server::row::{self, Encoded, FromRow, TableRow, sql};
 use rusqlite::{Connection, Params};
-use service::row::{self, Encoded, FromRow, TableRow, sql};
 
 use crate::model::{counter, schema};
 
-service::row! {
+raft_server::row! {
     pub(crate) struct Imported in imported_history {
         pub(crate) version: VersionId = version_id,
         pub(crate) bucket: BucketId = bucket_id,

@@ -13,8 +13,8 @@ use proto::metadata::MODIFIED_NANOS;
 use proto::mounts::v1::Inode;
 use proto::mounts::{CHOSEN_NUMBER_MIN, nanos};
 use proto::names_log::v1 as log;
+use raft_server::row::{self, Encoded, NUMBER_MAX, sql};
 use rusqlite::Connection;
-use service::row::{self, Encoded, NUMBER_MAX, sql};
 
 use crate::model::apply_context::ApplyContext;
 use crate::model::names::change_time::{self, DirectoryInode};

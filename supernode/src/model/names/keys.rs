@@ -7,8 +7,8 @@
 use std::collections::VecDeque;
 
 use common::ids::{DirectoryId, VersionId};
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::core::bound::Bound;
 use crate::core::node::Content;

@@ -2,8 +2,8 @@
 //! are indexed by id, so a rename costs nothing here. Works at every feature level.
 
 use common::ids::VersionId;
+use raft_server::row::{NUMBER_MAX, sql};
 use rusqlite::Connection;
-use service::row::{NUMBER_MAX, sql};
 
 use crate::core::node::NameIn;
 use crate::model::levels;

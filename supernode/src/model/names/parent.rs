@@ -1,8 +1,8 @@
 //! One step up the live tree.
 
 use common::ids::DirectoryId;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::model::command_cache;
 

@@ -7,9 +7,9 @@ use common::ids::BucketId;
 use proto::names_log::v1 as log;
 use proto::objects::v1::Origin;
 use proto::objects::{import_digest, key_digest};
+use raft_server::counter::Counter;
+use raft_server::row::{self, Encoded, NUMBER_MAX, sql};
 use rusqlite::Connection;
-use service::counter::Counter;
-use service::row::{self, Encoded, NUMBER_MAX, sql};
 
 use crate::model::upgrade::added::AddedAt;
 use crate::model::{counter, levels};

@@ -8,8 +8,8 @@ use consensus::level_of_tables;
 use proto::objects::v1::VersioningState;
 use proto::objects::{key_of_path, path_of_key, remainder_of_alias};
 use proto::rights::Rights;
+use raft_server::row::unreadable;
 use rusqlite::Connection;
-use service::row::unreadable;
 
 use crate::core::node::Content;
 use crate::core::permission::Caller;

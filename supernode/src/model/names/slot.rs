@@ -17,8 +17,8 @@ use common::ids::{DirectoryId, VersionId};
 use common::path::RemotePath;
 use consensus::level_of_tables;
 use proto::objects::{alias, is_name, split_key};
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::core::node::NameIn;
 use crate::core::publication::Target;

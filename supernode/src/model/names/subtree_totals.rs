@@ -14,8 +14,8 @@
 use common::ids::DirectoryId;
 use common::path::{COMPONENT_BYTES_MAX, PATH_BYTES_MAX, RemotePath};
 use proto::error::ErrorCode;
+use raft_server::row::{self, amount, sql};
 use rusqlite::Connection;
-use service::row::{self, amount, sql};
 
 use crate::core::refusal::Refusal;
 use crate::model::command_cache;
@@ -37,7 +37,7 @@ struct RowBudget {
     files: usize,
 }
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
     pub(crate) struct SubtreeTotals in directories {
         /// Files, at any depth.

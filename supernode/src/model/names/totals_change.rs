@@ -1,8 +1,8 @@
 //! A change of the totals in the row of one directory (`subtree_totals.rs`).
 
 use common::ids::DirectoryId;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 /// Amounts to add to a directory's totals, and the least values of its bounds.
 #[derive(Clone, Copy, Default)]

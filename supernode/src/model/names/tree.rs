@@ -8,8 +8,8 @@ use common::ids::{BucketId, DirectoryId, VersionId};
 use common::path::RemotePath;
 use prost::Message;
 use proto::names_log::v1 as log;
+use raft_server::row::{self, Encoded, amount, sql};
 use rusqlite::Connection;
-use service::row::{self, Encoded, amount, sql};
 
 use crate::core::metadata::entry_weight;
 use crate::core::node::NameIn;

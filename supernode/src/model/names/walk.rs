@@ -17,8 +17,8 @@ use std::time::Duration;
 use common::ids::DirectoryId;
 use common::path::PATH_BYTES_MAX;
 use common::time::{Clock, Instant};
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::core::bound::Bound;
 use crate::core::visible::Visible;

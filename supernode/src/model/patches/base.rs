@@ -4,12 +4,12 @@ use std::ops::Range;
 
 use common::ids::VersionId;
 use common::time::ClusterTime;
+use raft_server::row::{self, NUMBER_MAX, sql};
 use rusqlite::Connection;
-use service::row::{self, NUMBER_MAX, sql};
 
 use super::chain::{Position, TABLES};
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Copy, Debug)]
     pub(crate) struct Base in patch_bases {
         pub(crate) chain: u64 = chain_id,

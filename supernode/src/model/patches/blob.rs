@@ -15,9 +15,9 @@ use std::time::Duration;
 use common::ids::{BucketId, DirectoryId, UserId, VersionId};
 use common::time::ClusterTime;
 use proto::mounts::v1::AppendedBlob;
+use raft_server::row::{self, Column, FromRow, NUMBER_MAX, sql};
 use rangemap::RangeMap;
 use rusqlite::{Connection, Row};
-use service::row::{self, Column, FromRow, NUMBER_MAX, sql};
 
 use super::chain::{PENDING_BYTES_MAX, Position};
 use super::ranges::Span;

@@ -5,8 +5,8 @@ use std::ops::Range;
 use common::ids::BucketId;
 use common::time::ClusterTime;
 use proto::names::v1::PatchStatus;
+use raft_server::row::{self, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, TableRow, sql};
 
 use crate::model::counter;
 use crate::model::upgrade::added::AddedAt;
@@ -26,7 +26,7 @@ pub(crate) struct Position {
     pub(crate) sequence: u64,
 }
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Chain in patch_chains {
         pub(crate) id: u64 = chain_id,

@@ -6,8 +6,8 @@ use common::units::CHUNK_BYTES_MAX;
 use consensus::level_of_tables;
 use proto::chunk_size;
 use proto::patches::FoldClass;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use super::blob::{self, Appended};
 use super::chain::Position;

@@ -10,8 +10,8 @@ use common::units::CHUNK_BYTES_MAX;
 use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
+use raft_server::row::{self, Encoded, NUMBER_MAX, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql};
 
 use super::base::{self, Base};
 use super::chain::{self, Position, TABLES};
@@ -37,7 +37,7 @@ use crate::model::versions::version::{self, Version};
 use crate::model::versions::{content, edited, extents, release};
 use crate::model::{counter, levels};
 
-service::row! {
+raft_server::row! {
     /// A chain has at most one fold at a time.
     #[derive(Clone, Copy, Debug)]
     pub(crate) struct Fold in folds {

@@ -3,8 +3,8 @@
 use common::path::RemotePath;
 use proto::patches::overlay;
 use proto::rights::Rights;
+use raft_server::row::unreadable;
 use rusqlite::Connection;
-use service::row::unreadable;
 
 use super::blob::Appended;
 use super::chain::{self, Chain, Position};

@@ -3,14 +3,14 @@
 use std::ops::Range;
 
 use common::ids::{Digest, VersionId};
+use raft_server::row::{self, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, TableRow, sql};
 
 use super::base::{self, Base};
 use super::chain::{Chain, Position, TABLES};
 use crate::model::versions::version::{self, Version};
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Copy, Debug)]
     pub(crate) struct Member in patched_versions {
         pub(crate) version: VersionId = version_id,

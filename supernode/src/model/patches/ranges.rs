@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use proto::names::v1::{PatchRange, PatchWindow};
+use raft_server::row::{self, sql, unreadable};
 use rangemap::RangeMap;
 use rusqlite::Connection;
-use service::row::{self, sql, unreadable};
 
 use super::chain::{Position, ROW_BYTES};
 

@@ -7,8 +7,8 @@ use common::time::ClusterTime;
 use proto::mounts::PATCH_BYTES_MAX;
 use proto::names::v1::StuckFold;
 use proto::names::v1::stuck_fold::Cause;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use super::chain::{self, Chain, PENDING_BYTES_MAX};
 use super::fold;

@@ -7,8 +7,8 @@ use common::path::RemotePath;
 use proto::mounts::v1::Inode;
 use proto::names_log::v1 as log;
 use proto::objects::v1::Attributes;
+use raft_server::row::Encoded;
 use rusqlite::Connection;
-use service::row::Encoded;
 
 use super::chain;
 use super::layers::Layers;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use common::time::ClusterTime;
 use consensus::level_of_tables;
+use raft_server::row::{self, NUMBER_MAX, sql};
 use rusqlite::Connection;
-use service::row::{self, NUMBER_MAX, sql};
 
 use super::base::{self, Base};
 use super::chain::{self, Position};

@@ -14,8 +14,8 @@ mod tests;
 
 use common::ids::VersionId;
 use consensus::level_of_tables;
+use raft_server::recovery::{end_of_lost_ids, is_reclaim_paused};
 use rusqlite::Connection;
-use service::recovery::{end_of_lost_ids, is_reclaim_paused};
 
 use crate::model::counter::{LOCATIONS_IN_DOUBT, SNAPSHOTS_IN_DOUBT};
 use crate::model::safeguard::successors::Successors;

@@ -5,8 +5,8 @@
 
 use common::ids::VersionId;
 use consensus::level_of_tables;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::core::node::Content;
 use crate::model::buckets::bucket;

@@ -6,8 +6,8 @@
 //! stored as the codes of `common::lifecycle`. No column holds a map or a float, because members compare their tables
 //! byte by byte.
 
+use raft_server::row::{self, sql, unreadable};
 use rusqlite::Connection;
-use service::row::{self, sql, unreadable};
 
 /// The schema version of the first feature level, stored in the database (P12). Later changes are identified by feature
 /// levels.

@@ -2,10 +2,10 @@
 //! (`upgrade/migrations.rs`).
 
 use common::ids::DirectoryId;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
-service::row! {
+raft_server::row! {
     /// An entry of this name was added to the directory, or removed from it. A subdirectory's name ends in a slash.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub(crate) struct NameChange in name_changes {

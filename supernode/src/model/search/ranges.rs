@@ -10,8 +10,8 @@ use std::collections::{BinaryHeap, HashMap, HashSet};
 use std::rc::Rc;
 
 use common::ids::{BucketId, DirectoryId, VersionId};
+use raft_server::row::{self, FromRow, sql};
 use rusqlite::Connection;
-use service::row::{self, FromRow, sql};
 
 use crate::core::bound::Bound;
 use crate::model::names::slot;

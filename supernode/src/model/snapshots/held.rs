@@ -6,8 +6,8 @@
 
 use common::ids::{BucketId, VersionId};
 use proto::names::v1::SnapshotStatus;
+use raft_server::row::{self, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, TableRow, sql};
 
 use crate::core::node::NameIn;
 use crate::model::snapshots::saved::{self, Saved};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use common::ids::VersionId;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::core::node::NameIn;
 use crate::model::names::subtree_totals::PATH_DEPTH_MAX;

@@ -5,8 +5,8 @@
 
 use common::ids::{BucketId, DirectoryId, VersionId};
 use proto::names_log::v1::{MetadataList, SavedAttributes};
+use raft_server::row::{self, Encoded, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, Encoded, TableRow, sql};
 
 use crate::core::node::{Content, NameIn};
 use crate::model::command_cache;

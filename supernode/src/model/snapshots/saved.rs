@@ -5,8 +5,8 @@
 
 use common::ids::{DirectoryId, VersionId};
 use proto::names_log::v1::SavedAttributes;
+use raft_server::row::{self, Encoded, sql};
 use rusqlite::Connection;
-use service::row::{self, Encoded, sql};
 
 use crate::core::node::NameIn;
 use crate::model::upgrade::added::AddedAt;
@@ -14,7 +14,7 @@ use crate::model::upgrade::old_levels;
 
 const TABLES: AddedAt = AddedAt(old_levels::SNAPSHOTS);
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Saved in saved_entries {
         pub(crate) directory: DirectoryId = directory_id,

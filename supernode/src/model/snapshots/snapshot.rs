@@ -2,8 +2,8 @@
 
 use common::ids::{BucketId, DirectoryId, UserId};
 use common::time::ClusterTime;
+use raft_server::row::{self, NUMBER_MAX, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, NUMBER_MAX, TableRow, sql};
 
 use crate::model::upgrade::added::AddedAt;
 use crate::model::upgrade::old_levels;
@@ -14,7 +14,7 @@ const TABLES: AddedAt = AddedAt(old_levels::SNAPSHOTS);
 /// The highest [`Snapshot::slot`]. The live tree has slot 0.
 pub(crate) const SLOT_MAX: u32 = 1023;
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Snapshot in snapshots {
         /// Later snapshots have higher ids.

@@ -4,8 +4,8 @@ use common::ids::{DirectoryId, VersionId};
 use consensus::level_of_tables;
 use proto::mounts::v1::Inode;
 use proto::names_log::v1::{MetadataList, SavedAttributes};
+use raft_server::row::{self, Encoded, sql};
 use rusqlite::Connection;
-use service::row::{self, Encoded, sql};
 
 use crate::core::bound::Bound;
 use crate::core::node::Content;

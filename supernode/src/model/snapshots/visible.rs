@@ -2,8 +2,8 @@
 
 use common::path::RemotePath;
 use proto::rights::Rights;
+use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
-use service::row::NUMBER_MAX;
 
 use crate::core::permission::Caller;
 use crate::model::access::rules;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use common::time::ClusterTime;
 use consensus::level_of_tables;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::model::safeguard::{self, Target};
 use crate::model::trash::trash_item::{self, Item};

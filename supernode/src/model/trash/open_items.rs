@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use common::ids::{BucketId, VersionId};
 use common::time::ClusterTime;
+use raft_server::row::sql;
 use rusqlite::Connection;
-use service::row::sql;
 
 use crate::model::apply_context::ApplyContext;
 use crate::model::levels;

@@ -13,8 +13,8 @@ use consensus::level_of_tables;
 use proto::audit::v1::Source;
 use proto::names_log::v1 as log;
 use proto::ticket::Principal;
+use raft_server::row::{self, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, TableRow, sql};
 
 use crate::core::node::Content;
 use crate::model::access::user;
@@ -54,7 +54,7 @@ enum Limit {
     },
 }
 
-service::row! {
+raft_server::row! {
     /// A write that may have exceeded a quota.
     #[derive(Clone, Copy, Debug)]
     pub(crate) struct Cause in trash_purges {

@@ -5,8 +5,8 @@
 
 use common::ids::BucketId;
 use common::time::ClusterTime;
+use raft_server::row::{self, NUMBER_MAX, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, NUMBER_MAX, TableRow, sql};
 
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::settings;
@@ -22,7 +22,7 @@ const ROWS_PER_CHANGE_MAX: u32 = if cfg!(test) { 8 } else { 1000 };
 /// Stands for the bucket's period, which may be a default that only the proposer of `ExpireTrash` knows.
 const CURRENT_PERIOD: u64 = NUMBER_MAX;
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Copy, Debug)]
     pub(crate) struct Reschedule in trash_reschedules {
         bucket: BucketId = bucket_id,

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use common::ids::{DirectoryId, UserId};
 use common::time::ClusterTime;
+use raft_server::row::{self, NUMBER_MAX, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, NUMBER_MAX, TableRow, sql};
 
 use crate::core::node::Content;
 use crate::model::levels;
@@ -50,7 +50,7 @@ pub(crate) struct Deleter {
     pub(crate) channel: Channel,
 }
 
-service::row! {
+raft_server::row! {
     pub(crate) struct Open in deletion_series {
         directory: DirectoryId = directory_id,
         user: UserId = user_id,
@@ -135,7 +135,7 @@ impl Deleter {
     }
 }
 
-service::row! {
+raft_server::row! {
     /// The deletions that belong to a directory in the trash: those below its path in these ranges.
     #[derive(Clone, Debug)]
     pub(crate) struct Series in trashed_series {

@@ -5,8 +5,8 @@
 //! too as they enter the trash, and only listed items are purged.
 
 use common::ids::{BucketId, VersionId};
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::model::snapshots::{saved, snapshot};
 use crate::model::trash::trash_item::{self, Item};

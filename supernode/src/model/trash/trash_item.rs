@@ -7,8 +7,8 @@ use common::lifecycle::VersionEvent;
 use common::path::RemotePath;
 use common::time::ClusterTime;
 use consensus::level_of_tables;
+use raft_server::row::{self, NUMBER_MAX, TableRow, sql, unreadable};
 use rusqlite::Connection;
-use service::row::{self, NUMBER_MAX, TableRow, sql, unreadable};
 
 use crate::core::node::Content;
 use crate::model::counter;
@@ -17,7 +17,7 @@ use crate::model::schema::TRASH;
 use crate::model::upgrade::old_levels;
 use crate::model::versions::version;
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Item in trash {
         pub(crate) id: u64 = trash_id,

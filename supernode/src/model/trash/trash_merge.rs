@@ -11,8 +11,8 @@ use common::ids::DirectoryId;
 use common::path::RemotePath;
 use consensus::level_of_tables;
 use proto::error::ErrorCode;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::core::node::{Content, NameIn};
 use crate::core::refusal::Refusal;

@@ -3,8 +3,8 @@
 use common::ids::{DirectoryId, VersionId};
 use common::path::RemotePath;
 use consensus::level_of_tables;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::core::node::Content;
 use crate::model::names::tree;

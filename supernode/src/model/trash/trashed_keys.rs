@@ -1,8 +1,8 @@
 //! The keys of the files that entered the trash under an alias.
 
 use common::ids::VersionId;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 /// `version` must have a row in the trash.
 pub(crate) fn insert(tables: &Connection, version: VersionId, rest: &str) -> rusqlite::Result<()> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use common::ids::{DirectoryId, VersionId};
 use common::lifecycle::VersionEvent;
-use service::row::{self, sql};
+use raft_server::row::{self, sql};
 
 use crate::core::node::Content;
 use crate::model::apply_context::ApplyContext;

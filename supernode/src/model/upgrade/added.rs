@@ -1,10 +1,10 @@
 //! Queries on tables that a feature level has added. Below that level, these tables behave as if they were empty.
 
 use consensus::{FeatureLevel, level_of_tables};
+use raft_server::row::{self, FromRow};
 use rusqlite::{Connection, Params};
-use service::row::{self, FromRow};
 
-/// The tables of a level. The methods are those of [`service::row`].
+/// The tables of a level. The methods are those of [`raft_server::row`].
 #[derive(Clone, Copy)]
 pub(in crate::model) struct AddedAt(pub(in crate::model) FeatureLevel);
 

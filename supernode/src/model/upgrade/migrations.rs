@@ -6,8 +6,8 @@
 use common::ids::VersionId;
 use consensus::{FeatureLevel, level_of_tables};
 use proto::objects::remainder_of_alias;
+use raft_server::row::{self, sql, unreadable};
 use rusqlite::Connection;
-use service::row::{self, sql, unreadable};
 
 use crate::model::access::access_key;
 use crate::model::access::review_shares::{has_kind, is_upload};

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use common::ids::UploadId;
 use common::time::ClusterTime;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::model::counter;
 

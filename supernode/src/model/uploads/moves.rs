@@ -5,8 +5,8 @@
 //! version has no row until `counter::MOVED_UP_TO` has reached its id.
 
 use common::ids::{UploadId, VersionId};
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::model::counter;
 

@@ -10,8 +10,8 @@ use consensus::level_of_tables;
 use proto::names_log::v1 as log;
 use proto::objects::v1::Write;
 use proto::ticket::Principal;
+use raft_server::row::{self, Encoded, TableRow, amount, sql, unreadable};
 use rusqlite::Connection;
-use service::row::{self, Encoded, TableRow, amount, sql, unreadable};
 
 use crate::core::next_step::ClusterPolicy;
 use crate::core::publication::Condition;
@@ -24,7 +24,7 @@ use crate::model::upgrade::old_levels;
 /// Longest stored message of a refusal, in bytes.
 const REFUSED_MESSAGE_BYTES_MAX: usize = 512;
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct UploadSession in uploads {
         /// Also the id of the version that the upload creates.

@@ -5,8 +5,8 @@
 //! is the total length of all content.
 
 use common::ids::VersionId;
+use raft_server::row::{self, amount, sql, unreadable};
 use rusqlite::Connection;
-use service::row::{self, amount, sql, unreadable};
 
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;

@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 use common::ids::{BucketId, VersionId};
 use common::time::ClusterTime;
 use proto::names::v1::ByteRanges;
+use raft_server::row::{self, Encoded, TableRow, amount, sql};
 use rusqlite::Connection;
-use service::row::{self, Encoded, TableRow, amount, sql};
 
 use crate::core::difference::{Changed, Difference, thinning_period};
 use crate::model::buckets::bucket;
@@ -25,7 +25,7 @@ const TABLES: AddedAt = AddedAt(old_levels::SPACE_RULES);
 /// At lower levels, a version that is due may be a save.
 const MARKS: AddedAt = AddedAt(levels::KEPT_SAVES);
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Edited in edited_versions {
         pub(crate) version: VersionId = version_id,

@@ -9,8 +9,8 @@
 use common::ids::VersionId;
 use common::lifecycle::Version as State;
 use proto::objects::PARTS_MAX;
+use raft_server::row::{self, TableRow, amount, sql};
 use rusqlite::Connection;
-use service::row::{self, TableRow, amount, sql};
 
 use crate::core::attributes::origin_of_copy;
 use crate::model::buckets::bucket;
@@ -26,7 +26,7 @@ use crate::model::versions::version::{self, Version};
 
 const TABLES: AddedAt = AddedAt(old_levels::OBJECTS);
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Copy, Debug)]
     pub(crate) struct Extent in extents {
         /// The version or multipart upload that this extent belongs to.

@@ -8,8 +8,8 @@
 
 use common::ids::BucketId;
 use consensus::level_of_tables;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::model::levels;
 use crate::model::trash::reschedule;

@@ -4,8 +4,8 @@
 use common::ids::VersionId;
 use consensus::level_of_tables;
 use proto::loss::v1 as wire;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::core::refusal::Refusal;
 use crate::model::counter::LOSS_CHANGES;
@@ -27,7 +27,7 @@ pub(crate) enum Cause {
     Damaged,
     Offline,
 }
-service::coded_column!(Cause { Retired = 1, Missing = 2, Damaged = 3, Offline = 4 });
+raft_server::coded_column!(Cause { Retired = 1, Missing = 2, Damaged = 3, Offline = 4 });
 
 impl Cause {
     /// False if the content may return by itself. Only reports show such a blob.

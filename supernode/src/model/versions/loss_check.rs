@@ -2,8 +2,8 @@
 //! and survives a change of leader.
 
 use common::ids::VersionId;
+use raft_server::row::{self, NUMBER_MAX, sql};
 use rusqlite::Connection;
-use service::row::{self, NUMBER_MAX, sql};
 
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::upgrade::added::AddedAt;
@@ -11,7 +11,7 @@ use crate::model::upgrade::old_levels;
 
 const TABLES: AddedAt = AddedAt(old_levels::LOST_CONTENT);
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Copy, Debug)]
     pub(crate) struct Check in loss_checks {
         pub(crate) cluster: ClusterNumber,

@@ -5,8 +5,8 @@ use common::lifecycle::VersionEvent;
 use common::time::ClusterTime;
 use prost::Message;
 use proto::names_log::v1 as log;
+use raft_server::row::{self, Encoded, NUMBER_MAX, TableRow, amount, sql};
 use rusqlite::Connection;
-use service::row::{self, Encoded, NUMBER_MAX, TableRow, amount, sql};
 
 use crate::core::metadata::entry_weight;
 use crate::core::refusal::Refusal;
@@ -20,7 +20,7 @@ use crate::model::versions::version;
 
 const TABLES: AddedAt = AddedAt(old_levels::OBJECTS);
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Multipart in multiparts {
         /// Also the id of the version that the upload creates.

@@ -9,8 +9,8 @@ use common::time::ClusterTime;
 use proto::loss::v1 as wire;
 use proto::loss::v1::{Kind, Position};
 use proto::objects::path_of_key;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::core::node::Content;
 use crate::model::buckets::bucket;

@@ -2,8 +2,8 @@
 
 use common::ids::VersionId;
 use common::lifecycle::VersionEvent;
+use raft_server::row::{self, sql, unreadable};
 use rusqlite::Connection;
-use service::row::{self, sql, unreadable};
 
 use crate::model::access::user::{self, UsageDelta};
 use crate::model::buckets::bucket;

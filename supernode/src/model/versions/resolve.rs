@@ -5,8 +5,8 @@ use common::path::RemotePath;
 use consensus::level_of_tables;
 use proto::objects::{key_of_path, path_of_key};
 use proto::rights::Rights;
+use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
-use service::row::NUMBER_MAX;
 
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
@@ -112,7 +112,7 @@ pub(crate) fn resolve_moved(
     reading: Reading,
 ) -> Result<Resolved, ApplyError> {
     let permit = rules::authorize(connection, caller, path, Rights::READ)?;
-    let top = RemotePath::root().join(&permit.bucket.name).map_err(service::row::unreadable)?;
+    let top = RemotePath::root().join(&permit.bucket.name).map_err(raft_server::row::unreadable)?;
     if !permit.bucket.view.is_live()
         || (!is_proven && !rules::rights(connection, caller.with_public(false), &top)?.contains(Rights::READ))
     {

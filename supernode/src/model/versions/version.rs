@@ -6,15 +6,15 @@ use common::lifecycle::{Version as State, VersionEvent};
 use prost::Message;
 use proto::names_log::v1 as log;
 use proto::objects::v1::{Attributes, Origin};
+use raft_server::row::{self, Encoded, amount, sql, unreadable};
 use rusqlite::Connection;
-use service::row::{self, Encoded, amount, sql, unreadable};
 
 use crate::core::metadata::entry_weight;
 use crate::model::access::user::UsageDelta;
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Version in versions {
         pub(crate) id: VersionId = version_id,

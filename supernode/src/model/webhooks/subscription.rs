@@ -6,12 +6,12 @@
 use common::ids::BucketId;
 use proto::names_log::v1::{RulePeriod, RulePeriods};
 use proto::webhooks::v1::Rule;
+use raft_server::row::{self, Encoded, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, Encoded, TableRow, sql};
 
 use crate::model::changes::feed;
 
-service::row! {
+raft_server::row! {
     pub(crate) struct Subscription in subscriptions {
         pub(crate) bucket: BucketId = bucket_id,
         pub(crate) webhook: String,

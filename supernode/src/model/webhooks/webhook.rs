@@ -3,15 +3,15 @@
 use common::error::Kind;
 use proto::error::ErrorCode;
 use proto::webhooks::v1::Target;
+use raft_server::recovery::TIMELINE;
+use raft_server::row::{self, Encoded, TableRow};
 use rusqlite::Connection;
-use service::recovery::TIMELINE;
-use service::row::{self, Encoded, TableRow};
 
 use crate::core::refusal::Refusal;
 use crate::model::error::ApplyError;
 use crate::model::schema;
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, PartialEq)]
     pub(crate) struct Webhook in webhooks {
         pub(crate) name: String,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use common::lifecycle::{Version as State, VersionEvent};
 use proto::names_log::v1 as log;
 use proto::objects::digest_of_parts;
-use service::row::{Encoded, TableRow};
+use raft_server::row::{Encoded, TableRow};
 
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::versions::extents::{self, Extent};

@@ -5,8 +5,8 @@ use common::units::CHUNK_BYTES_MAX;
 use consensus::level_of_tables;
 use proto::mounts::v1 as wire;
 use proto::names::v1::KeptContent;
+use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
-use service::row::NUMBER_MAX;
 
 use crate::core::difference::{Changed, Difference};
 use crate::core::edit::Edit;

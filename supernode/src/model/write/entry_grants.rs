@@ -9,7 +9,7 @@ use common::path::RemotePath;
 use proto::audit::v1::{Record, Source};
 use proto::error::ErrorCode;
 use proto::rights::Rights;
-use service::row::unreadable;
+use raft_server::row::unreadable;
 
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;

@@ -5,7 +5,7 @@
 
 use common::ids::{Digest, UserId, VersionId};
 use common::time::ClusterTime;
-use service::row::{self, TableRow, sql};
+use raft_server::row::{self, TableRow, sql};
 
 use crate::core::save_names;
 use crate::model::access::entry_grant::{self, EntryGrant};
@@ -16,7 +16,7 @@ use crate::model::write::editor::Editor;
 use crate::model::write::saves::{Moves, SAVE_MAX};
 use crate::model::write::writer::Writer;
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Save in entry_saves {
         grant: u64 = grant_id,

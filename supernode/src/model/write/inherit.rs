@@ -10,7 +10,7 @@ use proto::metadata::OF_CONTENT;
 use proto::mounts::v1::{SeenMetadata, Target};
 use proto::names_log::v1 as log;
 use proto::objects::v1::{Attributes, Write};
-use service::row::Encoded;
+use raft_server::row::Encoded;
 
 use crate::core::refusal::Refusal;
 use crate::core::{posix, update};

@@ -6,7 +6,7 @@ use consensus::level_of_tables;
 use proto::error::ErrorCode;
 use proto::mounts::LINKS_MAX;
 use proto::objects::v1::Attributes;
-use service::row::TableRow;
+use raft_server::row::TableRow;
 
 use crate::core::node::NameIn;
 use crate::core::publication::Condition;

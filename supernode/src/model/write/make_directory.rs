@@ -8,7 +8,7 @@ use proto::changes::v1::change::Kind as ChangeKind;
 use proto::mounts::v1::Inode;
 use proto::names::v1::ExistingDirectory;
 use proto::names_log::v1 as log;
-use service::row::unreadable;
+use raft_server::row::unreadable;
 
 use crate::core::metadata::entry_weight;
 use crate::core::node::NameIn;

@@ -9,8 +9,8 @@ use proto::mounts::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::objects::v1::Attributes;
 use proto::rights::Rights;
+use raft_server::row::{TableRow, unreadable};
 use rusqlite::Connection;
-use service::row::{TableRow, unreadable};
 
 use crate::core::difference::Difference;
 use crate::core::node::NameIn;

@@ -10,8 +10,8 @@ use proto::changes::v1::change::Cause;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::patches::overlay;
+use raft_server::row::{Encoded, NUMBER_MAX, TableRow};
 use rusqlite::Connection;
-use service::row::{Encoded, NUMBER_MAX, TableRow};
 
 use crate::core::edit::{Edit, TRUNCATION_END};
 use crate::core::refusal::Refusal;

@@ -10,7 +10,7 @@ use proto::changes::v1::Change;
 use proto::changes::v1::change::{Cause, Kind};
 use proto::metadata::CONTENT_TYPE;
 use proto::objects::{etag, version_id};
-use service::row::unreadable;
+use raft_server::row::unreadable;
 
 use crate::core::node::NameIn;
 use crate::model::access::user;

@@ -8,7 +8,7 @@ use proto::access_rule::stored;
 use proto::changes::v1::change::{Cause, Kind as ChangeKind};
 use proto::names_log::v1 as log;
 use proto::objects::v1::VersioningState;
-use service::row::unreadable;
+use raft_server::row::unreadable;
 
 use crate::core::update::to_map;
 use crate::model::names::history::{self, Record};

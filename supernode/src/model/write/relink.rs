@@ -11,7 +11,7 @@ use common::ids::VersionId;
 use proto::mounts::{LINKS_MAX, nanos};
 use proto::names_log::v1::MetadataList;
 use proto::rights::Rights;
-use service::row::{TableRow, unreadable};
+use raft_server::row::{TableRow, unreadable};
 
 use crate::core::node::NameIn;
 use crate::model::access::rules;

@@ -17,7 +17,7 @@ use proto::names_log::v1 as log;
 use proto::objects::key_of_path;
 use proto::objects::v1::Attributes;
 use proto::rights::Rights;
-use service::row::{self, TableRow, sql};
+use raft_server::row::{self, TableRow, sql};
 
 use crate::core::node::{Content, NameIn};
 use crate::core::refusal::Refusal;
@@ -44,7 +44,7 @@ use crate::model::write::restore::Trashed;
 /// The trash items and keys that one command visits.
 const ROWS_PER_STEP: u32 = if cfg!(test) { 12 } else { 500 };
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(crate) struct Progress in directory_restores {
         trash_id: u64,

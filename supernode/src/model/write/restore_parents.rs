@@ -4,7 +4,7 @@ use common::ids::DirectoryId;
 use consensus::level_of_tables;
 use proto::access_rule::stored;
 use proto::names_log::v1::MetadataList;
-use service::row::unreadable;
+use raft_server::row::unreadable;
 
 use crate::core::update::{to_log, to_map};
 use crate::model::levels;

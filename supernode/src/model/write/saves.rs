@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use common::ids::{Digest, DirectoryId, UserId, VersionId};
 use common::time::ClusterTime;
-use service::row::{self, sql};
+use raft_server::row::{self, sql};
 
 use crate::core::node::NameIn;
 use crate::core::save_names;

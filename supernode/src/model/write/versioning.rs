@@ -16,7 +16,7 @@ use proto::names_log::v1::demand::Reach;
 use proto::objects::NULL_VERSION;
 use proto::objects::v1::VersioningState;
 use proto::rights::Rights;
-use service::row::{TableRow, unreadable};
+use raft_server::row::{TableRow, unreadable};
 
 use crate::core::node::NameIn;
 use crate::core::tense::Series;

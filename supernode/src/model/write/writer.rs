@@ -8,7 +8,7 @@ use common::path::RemotePath;
 use consensus::level_of_tables;
 use proto::names_log::v1 as log;
 use proto::objects::v1::{Attributes, BucketSettings, VersioningState};
-use service::row::Encoded;
+use raft_server::row::Encoded;
 
 use crate::core::attributes::{self, CommandTime};
 use crate::core::permission::Caller;

@@ -7,7 +7,7 @@ use proto::mounts::v1::{Inode, LockMode, Outcome, Pair, Place, SetAttributes, Se
 use proto::names_log::v1 as log;
 use proto::names_log::v1::demand::Reach;
 use proto::rights::Rights;
-use service::row::TableRow;
+use raft_server::row::TableRow;
 
 use super::request::{Applied, Request, parse_metadata};
 use crate::core::node::NameIn;

@@ -9,7 +9,7 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::change_mounts::Change;
 use proto::names_log::v1::demand::Reach;
 use proto::rights::Rights;
-use service::row::{self, Encoded, NUMBER_MAX, TableRow, sql};
+use raft_server::row::{self, Encoded, NUMBER_MAX, TableRow, sql};
 
 use super::lock_path;
 use crate::core::permission::Caller;

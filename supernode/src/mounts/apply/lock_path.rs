@@ -8,7 +8,7 @@ use proto::error::ErrorCode;
 use proto::mounts::v1::{PathLock, Step};
 use proto::names_log::v1::demand::Reach;
 use proto::rights::Rights;
-use service::row::{self, NUMBER_MAX, TableRow, sql};
+use raft_server::row::{self, NUMBER_MAX, TableRow, sql};
 
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;

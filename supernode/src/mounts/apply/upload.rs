@@ -3,7 +3,7 @@
 use common::ids::UploadId;
 use common::lifecycle::Session as State;
 use proto::mounts::v1::SetTarget;
-use service::row::NUMBER_MAX;
+use raft_server::row::NUMBER_MAX;
 
 use super::request::{Applied, Request, parse_metadata};
 use crate::core::permission::{Action, check};

@@ -5,8 +5,8 @@ use common::time::ClusterTime;
 use prost::Message;
 use proto::mounts::v1::{DelegationStatus, ListMountsReply, MountStatus};
 use proto::rights::Rights;
+use raft_server::row::{self, NUMBER_MAX, sql, unreadable};
 use rusqlite::Connection;
-use service::row::{self, NUMBER_MAX, sql, unreadable};
 
 use crate::core::page;
 use crate::core::permission::Caller;

@@ -7,8 +7,8 @@ use proto::error::ErrorCode;
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::{Inode, LockMode, Node, Place};
 use proto::rights::Rights;
+use raft_server::row::unreadable;
 use rusqlite::Connection;
-use service::row::unreadable;
 
 use crate::context::convert;
 use crate::core::node::NameIn;

@@ -29,8 +29,8 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::change_mounts::Change;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
+use raft_server::row;
 use rusqlite::Connection;
-use service::row;
 
 use super::read::nodes;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup};

@@ -7,7 +7,7 @@ use proto::changes::v1::change::Cause;
 use proto::error::ErrorCode;
 use proto::objects::v1::{Attributes, Outcome, Retention, SetDigests, Tags};
 use proto::rights::Rights;
-use service::row::NUMBER_MAX;
+use raft_server::row::NUMBER_MAX;
 
 use super::request::{Request, outcome_of};
 use crate::core::attributes::{change_retention, check_size, require_object_lock};

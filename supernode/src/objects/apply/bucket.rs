@@ -134,7 +134,7 @@ fn discard_some(editor: &Editor<'_>) -> Result<(), ApplyError> {
     }
     blob::discard_waiting(at.tables, bucket.id, at.now)?;
     editor.delete_top_directories(ROWS_PER_STEP as usize)?;
-    for item in trash_item::items(at.tables, bucket.id, service::row::NUMBER_MAX, ROWS_PER_STEP)? {
+    for item in trash_item::items(at.tables, bucket.id, raft_server::row::NUMBER_MAX, ROWS_PER_STEP)? {
         trash_item::delete_permanently(at.tables, item.id, item.due.min(at.now))?;
     }
     expire_trash::apply(at, &log::ExpireTrash { limit: 2 * ROWS_PER_STEP, purge: None, ..Default::default() }).map(drop)

@@ -4,7 +4,7 @@ use common::ids::VersionId;
 use proto::error::ErrorCode;
 use proto::objects::v1::{Attributes, CopyFile, CopyObject, Outcome};
 use proto::rights::Rights;
-use service::row::NUMBER_MAX;
+use raft_server::row::NUMBER_MAX;
 
 use super::request::{Request, outcome_of};
 use crate::core::metadata::Metadata;

@@ -10,8 +10,8 @@ use proto::names_log::v1 as log;
 use proto::objects::PART_BYTES_MIN;
 use proto::objects::v1::{Attributes, CompleteMultipart, Description, Origin, Outcome};
 use proto::rights::Rights;
+use raft_server::row::Encoded;
 use rusqlite::Connection;
-use service::row::Encoded;
 
 use super::request::{Request, outcome_of};
 use crate::core::metadata::Metadata;

@@ -3,8 +3,8 @@
 use common::ids::BucketId;
 use common::time::ClusterTime;
 use proto::names_log::v1 as log;
+use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
-use service::row::NUMBER_MAX;
 
 use super::Object;
 use super::list::{self, Scope};

@@ -6,8 +6,8 @@ use proto::error::ErrorCode;
 use proto::objects::v1::{ListMultipartUploadsRequest, ListObjectsRequest};
 use proto::objects::{NULL_VERSION, PAGE_ITEMS_MAX, key_of_path, path_of_key};
 use proto::rights::Rights;
+use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
-use service::row::NUMBER_MAX;
 
 use super::Object;
 use crate::core::permission::Caller;

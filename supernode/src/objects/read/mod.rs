@@ -7,8 +7,8 @@ use common::ids::VersionId;
 use common::time::ClusterTime;
 use proto::objects::path_of_key;
 use proto::objects::v1::Attributes;
+use raft_server::row::unreadable;
 use rusqlite::Connection;
-use service::row::unreadable;
 
 use crate::model::access::user;
 use crate::model::buckets::bucket::Bucket;

@@ -282,7 +282,7 @@ fn imports_of_older_tables_are_carried_to_another_installation_by_an_administrat
     source.import("", 5, NewerThan(0)).unwrap();
     assert_eq!(source.rename("ada", "/ada/k", "/ada/moved", false), "ok");
     migrations::add_past_imports(&source.tables).unwrap();
-    let digest: Vec<u8> = service::row::one(&source.tables, "SELECT digest FROM past_imports", []).unwrap();
+    let digest: Vec<u8> = raft_server::row::one(&source.tables, "SELECT digest FROM past_imports", []).unwrap();
     let imported = origin("", 5, NewerThan(0));
     assert_eq!(digest, import_digest(key_digest("k"), &imported));
 

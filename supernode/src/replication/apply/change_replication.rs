@@ -4,8 +4,8 @@ use common::error::Kind;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_replication::Change;
+use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
-use service::row::NUMBER_MAX;
 
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;

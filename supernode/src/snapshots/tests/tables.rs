@@ -2,8 +2,8 @@
 
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
+use raft_server::row;
 use rusqlite::Connection;
-use service::row;
 
 use crate::machine::fixture::TestGroup;
 use crate::model::buckets::bucket;

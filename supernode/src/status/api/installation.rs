@@ -11,8 +11,8 @@ use common::ids::{ClusterId, NodeId, VersionId};
 use consensus::VotePolicy;
 use proto::error::RpcError;
 use proto::names::v1 as wire;
+use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
-use service::row::NUMBER_MAX;
 
 use super::gateways;
 use crate::context::Context;

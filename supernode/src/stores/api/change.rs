@@ -4,7 +4,7 @@ use proto::error::RpcError;
 use proto::kv::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
-use service::row::NUMBER_MAX;
+use raft_server::row::NUMBER_MAX;
 
 use super::{list, placement};
 use crate::context::access_change::commit;

@@ -9,8 +9,8 @@ pub(crate) mod recover;
 
 use common::path::RemotePath;
 use proto::rights::Rights;
+use raft_server::row::unreadable;
 use rusqlite::Connection;
-use service::row::unreadable;
 
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;

@@ -9,8 +9,8 @@
 use common::error::Kind;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;

@@ -109,7 +109,7 @@ fn recovery_suspends_the_window_and_its_confirmation_restarts_it() {
         drop_store(&mut group, "ada", "db");
         rebuild(&mut group);
         assert_eq!([WINDOW_MILLIS; 2].map(|millis| expires_after(&mut group, millis)), [false; 2]);
-        service::recovery::confirm(&group.tables).unwrap();
+        raft_server::recovery::confirm(&group.tables).unwrap();
         LOCATIONS_IN_DOUBT.set(&group.tables, 0).unwrap();
         assert_eq!([0, WINDOW_MILLIS - 1, 1].map(|millis| expires_after(&mut group, millis)), [false, false, true]);
     }

@@ -8,8 +8,8 @@ use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::rights::Rights;
 use proto::trash::v1 as wire;
+use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
-use service::row::NUMBER_MAX;
 
 use crate::context::call::Call;
 use crate::context::convert;

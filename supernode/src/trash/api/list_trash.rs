@@ -4,7 +4,7 @@ use common::time::ClusterTime;
 use proto::error::RpcError;
 use proto::names::v1::EntryKind;
 use proto::trash::v1 as wire;
-use service::row::NUMBER_MAX;
+use raft_server::row::NUMBER_MAX;
 
 use crate::context::batch::page_limit;
 use crate::context::call::Call;

@@ -8,7 +8,7 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::trash::v1 as wire;
-use service::transition::{after, before};
+use raft_server::transition::{after, before};
 
 use crate::context::call::Call;
 use crate::context::convert;

@@ -8,7 +8,7 @@ use proto::names_log::v1::reply::Body as Reply;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{Change, CopyFile, Description, VersioningState, Write};
 use proto::rights::Rights;
-use service::row::{self, sql};
+use raft_server::row::{self, sql};
 
 use super::trash_parts::restore;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup};

@@ -6,8 +6,8 @@ use common::ids::UploadId;
 use proto::error::RpcError;
 use proto::names_log::v1 as log;
 use proto::objects::v1::Write;
+use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
-use service::row::NUMBER_MAX;
 
 use crate::context::Context;
 use crate::model::uploads::session;

@@ -11,8 +11,8 @@ use proto::names_log::v1::reply::Body as Reply;
 use proto::registry::v1 as wire;
 use proto::trace::TraceParent;
 use proto::trace_span;
+use raft_server::transition::{after, before};
 use rusqlite::Connection;
-use service::transition::{after, before};
 use tracing::Span;
 
 use super::mount_targets::MountTargets;

@@ -3,7 +3,7 @@
 use common::ids::UploadId;
 use common::lifecycle::Session as State;
 use proto::names_log::v1 as log;
-use service::row::NUMBER_MAX;
+use raft_server::row::NUMBER_MAX;
 
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;

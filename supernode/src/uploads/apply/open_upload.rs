@@ -14,7 +14,7 @@ use proto::names_log::v1 as log;
 use proto::objects::v1::Write;
 use proto::rights::Rights;
 use proto::ticket::Principal;
-use service::row::Encoded;
+use raft_server::row::Encoded;
 
 use crate::core::dedupe;
 use crate::core::limits::VERSION_BYTES_MAX;

@@ -4,7 +4,7 @@ use common::ids::{Digest, VersionId};
 use common::lifecycle::Version as VersionState;
 use common::path::RemotePath;
 use proto::names_log::v1 as log;
-use service::row::Encoded;
+use raft_server::row::Encoded;
 
 use crate::model::buckets::bucket::Bucket;
 use crate::model::clusters::cluster::ClusterNumber;

@@ -9,7 +9,7 @@ use common::ids::{ClusterGeneration, Digest, UploadId};
 use common::lifecycle::Session as State;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
-use service::row::NUMBER_MAX;
+use raft_server::row::NUMBER_MAX;
 
 use super::finish_move;
 use super::open_upload::mount_write;

@@ -6,7 +6,7 @@ use common::ids::UploadId;
 use common::lifecycle::Session as State;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
-use service::row::{self, TableRow, sql};
+use raft_server::row::{self, TableRow, sql};
 
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;

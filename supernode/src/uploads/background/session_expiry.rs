@@ -10,8 +10,8 @@ use proto::error::RpcError;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
+use raft_server::transition::{after, before};
 use server::background::Step;
-use service::transition::{after, before};
 
 use crate::context::Context;
 use crate::core::dedupe;

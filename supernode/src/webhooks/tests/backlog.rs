@@ -33,7 +33,7 @@ fn deliver(group: &mut TestGroup) -> Vec<String> {
 }
 
 fn trim_all(group: &mut TestGroup) {
-    let command = log::TrimChanges { bucket_id: bucket_id(group).get(), through: service::row::NUMBER_MAX };
+    let command = log::TrimChanges { bucket_id: bucket_id(group).get(), through: raft_server::row::NUMBER_MAX };
     group.run(Command::TrimChanges(command)).unwrap();
 }
 

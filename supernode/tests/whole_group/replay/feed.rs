@@ -6,8 +6,8 @@ use consensus::Machine;
 use dbfs_supernode::names_machine;
 use proto::changes::v1::Change;
 use proto::changes::v1::change::Kind;
+use raft_server::row::{self, Encoded, sql};
 use rusqlite::Connection;
-use service::row::{self, Encoded, sql};
 
 use super::generator::{Plan, generate};
 use super::member::{Member, describe};

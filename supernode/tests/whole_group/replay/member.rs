@@ -9,8 +9,8 @@ use consensus::{CommandContext, FeatureLevel, Machine, set_level_of_tables};
 use dbfs_supernode::{NamesMachine, names_machine};
 use prost::Message;
 use proto::names_log::v1::{Command, Reply};
+use raft_server::row;
 use rusqlite::Connection;
-use service::row;
 
 use super::recording::{Event, Log, Step};
 

@@ -421,7 +421,7 @@ impl Cluster {
             cluster_id: self.id.to_vec().into(),
             epoch: self.epoch,
             status: Some(self.status.clone()),
-            feature_level: service::cluster_levels::PREVIOUS_LEVEL.get(),
+            feature_level: raft_server::cluster_levels::PREVIOUS_LEVEL.get(),
             releases_recorded: 0,
             abandoned_uploads: Vec::new(),
             ..registry::HeartbeatRequest::default()

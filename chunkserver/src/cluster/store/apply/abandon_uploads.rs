@@ -5,7 +5,7 @@ use common::ids::UploadId;
 use common::lifecycle::{Upload, UploadEvent};
 use common::time::ClusterTime;
 use proto::cluster_log::v1 as log;
-use service::row::{self, TableRow, sql};
+use raft_server::row::{self, TableRow, sql};
 
 use super::ApplyContext;
 use crate::cluster::store::counter;

@@ -5,8 +5,8 @@ use common::ids::{AttemptId, DiskId, Generation, NodeId, ReplicaId};
 use common::lifecycle::Replica;
 use proto::cluster_log::v1 as log;
 use proto::erasure::{Fragment, chunk_of};
-use service::recovery;
-use service::row::{NUMBER_MAX, amount};
+use raft_server::recovery;
+use raft_server::row::{NUMBER_MAX, amount};
 
 use super::ApplyContext;
 use super::convert_chunks::{add_fragments, doom_fragments, fragment_rows, rely_on_fragments, rely_on_replicas};

@@ -8,7 +8,7 @@ use common::ids::{AttemptId, DiskId, Generation, NodeId};
 use common::lifecycle::Replica;
 use proto::cluster_log::v1 as log;
 use proto::erasure::Fragment;
-use service::row::amount;
+use raft_server::row::amount;
 
 use super::ApplyContext;
 use crate::cluster::core::redundancy;

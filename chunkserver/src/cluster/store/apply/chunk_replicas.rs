@@ -5,8 +5,8 @@ use common::lifecycle::{ChunkEvent, Node, ReplicaEvent};
 use common::time::ClusterTime;
 use proto::cluster_log::v1 as log;
 use proto::erasure::Fragment;
+use raft_server::row::amount;
 use rusqlite::Connection;
-use service::row::amount;
 
 use super::ApplyContext;
 use super::chunks_dropped::delete_if_no_replica;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use common::time::ClusterTime;
+use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
-use service::row::NUMBER_MAX;
 
 /// The tables and the time with which a command is applied.
 #[derive(Clone, Copy)]

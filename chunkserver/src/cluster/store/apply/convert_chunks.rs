@@ -12,8 +12,8 @@ use prost::bytes::Bytes;
 use proto::cluster_log::v1 as log;
 use proto::erasure::{Code, Fragment, Layout};
 use proto::tier_log::v1::Assignment;
+use raft_server::row::{self, NUMBER_MAX, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, NUMBER_MAX, TableRow, sql};
 
 use super::{ApplyContext, chunk_replicas};
 use crate::cluster::store::chunk::{self, ChunkRow};

@@ -8,7 +8,7 @@
 use common::lifecycle::{Chunk, ChunkEvent};
 use common::time::ClusterTime;
 use proto::cluster_log::v1 as log;
-use service::row::amount;
+use raft_server::row::amount;
 
 use super::ApplyContext;
 use super::{chunk_replicas, convert_chunks};

@@ -4,7 +4,7 @@
 use common::ids::UploadId;
 use common::time::ClusterTime;
 use proto::cluster_log::v1 as log;
-use service::row::{self, sql};
+use raft_server::row::{self, sql};
 
 use super::ApplyContext;
 use crate::cluster::store::{counter, upload};

@@ -5,8 +5,8 @@ use common::ids::VersionId;
 use common::lifecycle::{Chunk, ChunkEvent};
 use common::time::ClusterTime;
 use proto::cluster_log::v1 as log;
+use raft_server::row::{self, sql};
 use rusqlite::params;
-use service::row::{self, sql};
 
 use super::ApplyContext;
 use super::convert_chunks::follow_mark;

@@ -33,7 +33,7 @@ use common::ids::NodeId;
 use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::command::Command as C;
 use proto::cluster_log::v1::reply::Reply;
-use service::row::unreadable;
+use raft_server::row::unreadable;
 
 use super::{counter, disk, kv_placement, names_group, node, recovery, upload};
 
@@ -102,7 +102,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Command) -> rusqlite::R
         C::FollowNames(it) => done(recovery::follow_names_timeline(at.tables, it)?),
         C::AdoptReplicas(it) => done(adopt_replicas::apply(at, it)?),
         C::ConfirmRecovery(it) => done(recovery::confirm(at.tables, it)?),
-        C::ReopenRecovery(_) => done(service::recovery::require_confirmation(at.tables)?),
+        C::ReopenRecovery(_) => done(raft_server::recovery::require_confirmation(at.tables)?),
         C::RebuildVersion(it) => Reply::Rows(rebuild_version::apply(at, it)?.into()),
         C::PlaceStore(it) => done(kv_placement::put(at.tables, it)?),
         C::Tier(it) => tier_step::apply(at, it)?,

@@ -6,7 +6,7 @@
 use common::ids::NodeId;
 use common::lifecycle::NodeEvent;
 use proto::cluster_log::v1::{MoveNodes, NodeMove};
-use service::row::unreadable;
+use raft_server::row::unreadable;
 
 use super::ApplyContext;
 use crate::cluster::store::disk;

@@ -4,7 +4,7 @@ use common::ids::{ClusterUploadSeq, UploadId};
 use common::lifecycle::Upload;
 use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::opened_reply::Result as Opened;
-use service::row::TableRow;
+use raft_server::row::TableRow;
 
 use super::ApplyContext;
 use crate::cluster::store::counter;

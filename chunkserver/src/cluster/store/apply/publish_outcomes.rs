@@ -3,8 +3,8 @@
 use common::ids::UploadId;
 use common::lifecycle::{ClusterMove, VersionEvent};
 use proto::cluster_log::v1 as log;
+use raft_server::row::{self, sql};
 use rusqlite::params;
-use service::row::{self, sql};
 
 use super::ApplyContext;
 use crate::cluster::store::{counter, origin, version};

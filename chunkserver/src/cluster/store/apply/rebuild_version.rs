@@ -7,9 +7,9 @@ use common::lifecycle::{Chunk, Replica, Upload, Version};
 use common::time::{ClusterTime, WallTime};
 use common::units::CHUNK_BYTES_MAX;
 use proto::cluster_log::v1 as log;
+use raft_server::recovery;
+use raft_server::row::{self, NUMBER_MAX, TableRow, amount, sql};
 use rusqlite::Connection;
-use service::recovery;
-use service::row::{self, NUMBER_MAX, TableRow, amount, sql};
 
 use super::ApplyContext;
 use super::adopt_replicas::adopt;

@@ -2,7 +2,7 @@
 
 use common::ids::KeyId;
 use proto::cluster_log::v1 as log;
-use service::row::{self, TableRow};
+use raft_server::row::{self, TableRow};
 
 use super::ApplyContext;
 use crate::cluster::store::counter;

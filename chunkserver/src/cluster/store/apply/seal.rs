@@ -11,8 +11,8 @@ use common::lifecycle::{Chunk, Replica, Upload, UploadEvent, Version};
 use common::time::{ClusterTime, WallTime};
 use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::sealed_reply::Result as Sealed;
+use raft_server::row::{TableRow, amount};
 use rusqlite::Connection;
-use service::row::{TableRow, amount};
 
 use super::ApplyContext;
 use crate::cluster::store::chunk::{self, ChunkRow, Layout};

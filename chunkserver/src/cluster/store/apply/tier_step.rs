@@ -9,9 +9,9 @@ use proto::cluster_log::v1::{Done, reply::Reply};
 use proto::tier::v1::Definitions;
 use proto::tier_log::v1 as log;
 use proto::tier_log::v1::step::Step;
+use raft_server::recovery;
+use raft_server::row::{Encoded, NUMBER_MAX};
 use rusqlite::Connection;
-use service::recovery;
-use service::row::{Encoded, NUMBER_MAX};
 
 use super::{ApplyContext, chunk_replicas, convert_chunks};
 use crate::cluster::store::tiering::chunks::{self, Task, TierChunk};

@@ -9,7 +9,7 @@ use proptest::prelude::{Strategy, prop_oneof};
 use proptest::{prop_assert_eq, proptest};
 use proto::cluster_log::v1::SuspectReplicas;
 use proto::cluster_log::v1::command::Command as C;
-use service::row::{self, sql};
+use raft_server::row::{self, sql};
 
 use super::log::{Log, chunk, number, open, replica_bytes, seal_with_copies};
 use super::reclaim::{self, ATTEMPTS, UPLOADS};

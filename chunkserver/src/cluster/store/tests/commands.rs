@@ -4,7 +4,7 @@ use common::ids::{ClusterUploadSeq, DiskId, Generation, NodeId, UploadId, Versio
 use common::lifecycle::{Chunk, Node, Replica, Upload, Version};
 use common::time::ClusterTime;
 use proto::cluster_log::v1 as wire;
-use service::row::TableRow;
+use raft_server::row::TableRow;
 use wire::ReclaimedReply;
 use wire::command::Command as C;
 use wire::opened_reply::Result as Opened;

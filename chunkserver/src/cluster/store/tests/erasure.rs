@@ -10,7 +10,7 @@ use proto::cluster_log::v1::{self as wire, ConvertChunks, NodeMove, command::Com
 use proto::erasure::v1::Policy;
 use proto::erasure::{Code, Fragment};
 use proto::tier_log::v1::{self as tier, step::Step};
-use service::{recovery, row};
+use raft_server::{recovery, row};
 
 use super::log::{Log, attempt, attempt_bytes, replica};
 use super::repair::end;

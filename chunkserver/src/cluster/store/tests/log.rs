@@ -4,8 +4,8 @@ use common::ids::{AttemptId, ClusterUploadSeq, Epoch, NodeId, ReplicaId, Version
 use common::lifecycle::{Chunk, Node, Version};
 use common::time::ClusterTime;
 use proto::cluster_log::v1 as wire;
+use raft_server::counter::Counter;
 use rusqlite::Connection;
-use service::counter::Counter;
 use wire::ReclaimedReply;
 use wire::command::Command as C;
 use wire::opened_reply::Result as Opened;

@@ -3,7 +3,7 @@
 use common::ids::{DiskId, VersionId};
 use common::lifecycle::Version;
 use proto::cluster_log::v1::{self as wire, command::Command as C, reply::Reply};
-use service::recovery;
+use raft_server::recovery;
 
 use super::log::{Log, replica};
 use super::repair::{begin, copy, drop_surplus, end};

@@ -3,7 +3,7 @@
 use proto::cluster_log::v1::{ForgetUploads, PublishOutcomes, command::Command as C, reply::Reply};
 use proto::tier::v1::{Definition, Definitions, Owner};
 use proto::tier_log::v1::{self as wire, step::Step};
-use service::recovery;
+use raft_server::recovery;
 
 use super::log::{Log, attempt, attempt_bytes, chunk as sealed_chunk, seal_with_copies};
 use crate::cluster::store::tiering::chunks::{self, TierChunk};

@@ -2,8 +2,8 @@
 
 use common::ids::AttemptId;
 use common::time::ClusterTime;
+use raft_server::row::{self, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, TableRow, sql};
 
 use super::objects;
 use crate::cluster::store::chunk::ChunkRow;
@@ -22,9 +22,9 @@ pub(crate) enum Task {
     Release,
 }
 
-service::coded_column!(Task { None = 0, Upload = 1, Move = 2, Recall = 3, Release = 4 });
+raft_server::coded_column!(Task { None = 0, Upload = 1, Move = 2, Recall = 3, Release = 4 });
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub(crate) struct TierChunk in tier_chunks {
         pub(crate) attempt: AttemptId,

@@ -2,9 +2,9 @@
 
 use common::time::ClusterTime;
 use proto::tier::v1::Survey;
+use raft_server::recovery::{TIMELINE, end_of_lost_ids};
+use raft_server::row::{self, TableRow, sql};
 use rusqlite::Connection;
-use service::recovery::{TIMELINE, end_of_lost_ids};
-use service::row::{self, TableRow, sql};
 
 use crate::cluster::store::counter::TIER_OBJECT;
 
@@ -17,9 +17,9 @@ pub(crate) enum ObjectState {
     Doomed,
 }
 
-service::coded_column!(ObjectState { Writing = 1, Stored = 2, Doomed = 3 });
+raft_server::coded_column!(ObjectState { Writing = 1, Stored = 2, Doomed = 3 });
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub(crate) struct ObjectRow in tier_objects {
         pub(crate) number: u64 = object,

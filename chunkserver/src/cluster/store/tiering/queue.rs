@@ -4,8 +4,8 @@
 //! scan in progress will add it. An SQL trigger adds each new version.
 
 use common::ids::VersionId;
+use raft_server::row::{self, NUMBER_MAX, sql};
 use rusqlite::Connection;
-use service::row::{self, NUMBER_MAX, sql};
 
 use crate::cluster::store::counter::TIER_SCAN;
 use crate::cluster::store::version::VersionRow;

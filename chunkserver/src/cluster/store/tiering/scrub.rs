@@ -1,11 +1,11 @@
 //! The progress of each tier's background verification.
 
+use raft_server::row::{self, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, TableRow, sql};
 
 use crate::cluster::store::upgrade;
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub(crate) struct ScrubRow in tier_scrubs {
         pub(crate) tier: u64,

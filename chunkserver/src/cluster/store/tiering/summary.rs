@@ -2,9 +2,9 @@
 
 use common::time::ClusterTime;
 use proto::tier::v1 as wire;
+use raft_server::recovery;
+use raft_server::row::{self, Encoded, TableRow, sql};
 use rusqlite::Connection;
-use service::recovery;
-use service::row::{self, Encoded, TableRow, sql};
 
 use super::chunks::{self, Task};
 use super::{objects, queue};
@@ -12,7 +12,7 @@ use crate::cluster::store::counter::{NAMES_TIMELINE, TIER_POLICY, USES_ERASURE};
 use crate::cluster::store::safeguard::{self, Target};
 use crate::cluster::store::upgrade;
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Default)]
     pub(crate) struct TierRow in tiers {
         pub(crate) id: u64 = tier,
@@ -23,7 +23,7 @@ service::row! {
     }
 }
 
-service::row! {
+raft_server::row! {
     /// The number and total size of the chunks that have the same `wanted`, `tier`, `damaged`, `moved` and `task`.
     struct Total in tier_totals {
         wanted: u64,

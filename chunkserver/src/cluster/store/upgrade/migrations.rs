@@ -1,9 +1,9 @@
 //! The migrations of the tables. A new group runs all of them, because it begins at the first level.
 
 use consensus::FeatureLevel;
+use raft_server::cluster_levels::LATEST;
+use raft_server::row::unreadable;
 use rusqlite::Connection;
-use service::cluster_levels::LATEST;
-use service::row::unreadable;
 
 /// The migration statements for each feature level above the first, in order. A migration should add new tables and
 /// leave existing ones unchanged, because a new build works on the old tables until all members are upgraded.

@@ -3,7 +3,7 @@
 use common::ids::ClusterGeneration;
 use common::time::ManualTime;
 use proto::names::v1::Load;
-use service::row::Encoded;
+use raft_server::row::Encoded;
 
 use super::*;
 use crate::model::clusters::cluster::ClusterNumber;

@@ -1,8 +1,8 @@
 //! Finds the blocks (ranges of names) that have all n-grams of a search, and the names that are not indexed yet.
 
 use common::ids::BucketId;
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
-use service::row::{self, sql};
 
 use crate::model::search::index::schema::{Block, DOCUMENTS_PER_BLOCK_MAX, Error, Position};
 use crate::model::search::index::terms;

@@ -1,8 +1,8 @@
 //! The tables of the search index. They need no migrations: an index with a different version is rebuilt.
 
 use common::ids::DirectoryId;
+use raft_server::row::{self, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, TableRow, sql};
 
 use crate::model::search::name_change::{self, NameChange};
 
@@ -52,7 +52,7 @@ pub(crate) enum Error {
     File(#[from] std::io::Error),
 }
 
-service::row! {
+raft_server::row! {
     #[derive(Clone, Debug)]
     pub(super) struct Block in blocks {
         pub(super) id: u64 = block_id,
@@ -66,7 +66,7 @@ service::row! {
     }
 }
 
-service::row! {
+raft_server::row! {
     /// The progress of the index.
     #[derive(Clone, Debug)]
     pub(super) struct Position in position {

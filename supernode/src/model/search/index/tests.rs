@@ -97,7 +97,7 @@ impl Supernode {
 
     fn rows(&self, table: &str) -> u64 {
         let count = format!("SELECT count(*) FROM {table}");
-        service::row::one(self.index.writer.lock().as_ref().unwrap(), &count, []).unwrap()
+        raft_server::row::one(self.index.writer.lock().as_ref().unwrap(), &count, []).unwrap()
     }
 }
 
@@ -125,7 +125,7 @@ fn the_index_changes_no_result() {
                 24 => drop(group.make_directory("root", &format!("{new}d"))),
                 25 | 26 => {
                     let (caller, query) = (Some(group.caller("root")), "SELECT coalesce(max(trash_id), 0) FROM trash");
-                    let trash_id = service::row::one(&group.tables, query, []).unwrap();
+                    let trash_id = raft_server::row::one(&group.tables, query, []).unwrap();
                     group.code(Command::RestoreTrash(log::RestoreTrash { caller, trash_id, ..Default::default() }));
                 }
                 2 => {

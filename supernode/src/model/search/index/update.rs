@@ -10,8 +10,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::ids::{BucketId, DirectoryId};
+use raft_server::row::{self, TableRow, sql};
 use rusqlite::Connection;
-use service::row::{self, TableRow, sql};
 
 use crate::model::search::index::schema::{BLOCK_NAMES_MAX, Block, DOCUMENTS_PER_BLOCK_MAX, Error, Position};
 use crate::model::search::index::terms;

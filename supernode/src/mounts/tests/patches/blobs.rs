@@ -71,7 +71,7 @@ fn lost_blob_is_reported_under_the_name_of_its_file_and_never_adopted_in_its_pla
 fn file_with_too_many_blobs_is_busy_until_its_fold() {
     let mut site = Site::with_log(TestGroup::new());
     site.append_blob(LOG, b"a").unwrap();
-    let id = service::row::one(&site.group.tables, "SELECT chain_id FROM patch_chains", []).unwrap();
+    let id = raft_server::row::one(&site.group.tables, "SELECT chain_id FROM patch_chains", []).unwrap();
     let mut full = chain::referenced(&site.group.tables, id).unwrap();
     assert!(full.pending_bytes > BLOB_BYTES);
     assert!(PATCH_BYTES.get(&site.group.tables).unwrap() < BLOB_BYTES);

@@ -21,8 +21,8 @@ use proto::names::v1::{KeptContent, PatchRange};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::objects::v1::Write;
+use raft_server::row::{self, NUMBER_MAX};
 use rusqlite::Connection;
-use service::row::{self, NUMBER_MAX};
 
 use super::digest;
 use crate::folds::plan::Planner;

@@ -7,7 +7,7 @@ use common::random::Random;
 use prost::bytes::Bytes;
 use proto::audit::v1::Source;
 use proto::names_log::v1 as log;
-use service::row::{self, FromRow};
+use raft_server::row::{self, FromRow};
 
 use crate::replay::member::Member;
 

@@ -10,7 +10,7 @@ use dbfs_supernode::names_machine;
 use prost::Message;
 use proto::audit::v1::Record;
 use proto::names_log::v1 as log;
-use service::row::{self, Encoded};
+use raft_server::row::{self, Encoded};
 
 use super::{Generator, KINDS, Kind, Plan, access, clusters, machines, uploads};
 use crate::replay::coverage::{cases_of, declaration_of};

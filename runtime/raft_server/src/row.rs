@@ -190,9 +190,9 @@ pub trait TableRow: FromRow {
 ///
 /// ```
 /// use common::ids::UserId;
-/// use dbfs_service::row::{self, TableRow, sql};
+/// use dbfs_raft_server::row::{self, TableRow, sql};
 ///
-/// dbfs_service::row! {
+/// dbfs_raft_server::row! {
 ///     /// An account.
 ///     struct Account in accounts {
 ///         id: UserId = user_id,
