@@ -17,34 +17,6 @@ pub struct CreateBucketRequest {
     #[prost(uint64, optional, tag = "3")]
     pub quota_bytes: ::core::option::Option<u64>,
 }
-/// Absent fields stay unchanged.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct UpdateBucketRequest {
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(string, optional, tag = "2")]
-    pub owner: ::core::option::Option<::prost::alloc::string::String>,
-    #[prost(message, optional, tag = "3")]
-    pub quota: ::core::option::Option<BucketQuota>,
-    #[prost(bool, optional, tag = "4")]
-    pub audit_reads: ::core::option::Option<bool>,
-    #[prost(message, optional, tag = "5")]
-    pub max_file_size: ::core::option::Option<BucketQuota>,
-    #[prost(message, optional, tag = "6")]
-    pub allowed_extensions: ::core::option::Option<Extensions>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Extensions {
-    /// In any letter case, with or without the leading dot. Empty: every name is allowed.
-    #[prost(string, repeated, tag = "1")]
-    pub extensions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct BucketQuota {
-    /// Absent: no limit.
-    #[prost(uint64, optional, tag = "1")]
-    pub bytes: ::core::option::Option<u64>,
-}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteBucketRequest {
     #[prost(string, tag = "1")]
@@ -618,7 +590,6 @@ impl GrantKind {
 crate::control::unary_service! {
     "dbfs.access.v1.Access", access_client::AccessClient, access_server::{Access, AccessServer};
     create_bucket "/dbfs.access.v1.Access/CreateBucket" (crate::access::v1::CreateBucketRequest) -> crate::names::v1::Bucket, is_idempotent: false;
-    update_bucket "/dbfs.access.v1.Access/UpdateBucket" (crate::access::v1::UpdateBucketRequest) -> crate::names::v1::Bucket, is_idempotent: false;
     delete_bucket "/dbfs.access.v1.Access/DeleteBucket" (crate::access::v1::DeleteBucketRequest) -> crate::access::v1::Changed, is_idempotent: false;
     remove_user "/dbfs.access.v1.Access/RemoveUser" (crate::access::v1::RemoveUserRequest) -> crate::access::v1::Changed, is_idempotent: false;
     create_group "/dbfs.access.v1.Access/CreateGroup" (crate::access::v1::CreateGroupRequest) -> crate::access::v1::Changed, is_idempotent: false;

@@ -79,22 +79,6 @@ pub struct ListBackupsReply {
     #[prost(uint64, tag = "142")]
     pub timeline: u64,
 }
-/// The position after which the page begins; empty for the first page.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListAffectedRequest {
-    #[prost(uint64, tag = "1")]
-    pub directory_id: u64,
-    #[prost(string, tag = "2")]
-    pub name: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListAffectedReply {
-    #[prost(string, repeated, tag = "1")]
-    pub paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Absent after the last page.
-    #[prost(message, optional, tag = "2")]
-    pub next: ::core::option::Option<ListAffectedRequest>,
-}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReconcileRequest {
     #[prost(string, tag = "1")]
@@ -169,13 +153,12 @@ pub struct RecoveredFile {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConfirmRecoveryRequest {
-    /// The caller repeats the request while `more` is set.
+    /// Always set, because supernodes of release 0.4.0 read it. The caller repeats the request while `more` is set.
     #[prost(bool, tag = "110")]
     pub paged: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConfirmRecoveryReply {
-    /// Only with `paged`.
     #[prost(message, repeated, tag = "110")]
     pub adopted: ::prost::alloc::vec::Vec<RecoveredFile>,
     /// The recovery is not confirmed yet.
@@ -512,7 +495,6 @@ crate::control::unary_service! {
     read_snapshot "/dbfs.backup.v1.Backups/ReadSnapshot" (crate::backup::v1::ReadSnapshotRequest) -> crate::backup::v1::SnapshotPiece, is_idempotent: true;
     record_backup "/dbfs.backup.v1.Backups/RecordBackup" (crate::backup::v1::RecordBackupRequest) -> crate::backup::v1::RecordBackupReply, is_idempotent: true;
     list_backups "/dbfs.backup.v1.Backups/ListBackups" (crate::backup::v1::ListBackupsRequest) -> crate::backup::v1::ListBackupsReply, is_idempotent: true;
-    list_affected "/dbfs.backup.v1.Backups/ListAffected" (crate::backup::v1::ListAffectedRequest) -> crate::backup::v1::ListAffectedReply, is_idempotent: true;
     reconcile "/dbfs.backup.v1.Backups/Reconcile" (crate::backup::v1::ReconcileRequest) -> crate::backup::v1::ReconcileReply, is_idempotent: true;
     confirm_recovery "/dbfs.backup.v1.Backups/ConfirmRecovery" (crate::backup::v1::ConfirmRecoveryRequest) -> crate::backup::v1::ConfirmRecoveryReply, is_idempotent: true;
 }

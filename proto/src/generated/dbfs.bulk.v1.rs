@@ -11,7 +11,7 @@ pub struct Hello {
     /// 16 bytes. From a client: the cluster that it wants to reach. From a server: its own cluster.
     #[prost(bytes = "bytes", tag = "3")]
     pub cluster_id: ::prost::bytes::Bytes,
-    /// Optional features that the sender supports, one bit each. The connection uses the features that both sides support.
+    /// The features that the sender supports, one bit each. Bit 0 is required: data frames omit their blocks of zeros.
     #[prost(uint64, tag = "4")]
     pub features: u64,
     /// The sender's node id; 0 if the sender is not a node.

@@ -24,7 +24,7 @@ pub struct PlanChunksRequest {
     #[prost(message, repeated, tag = "3")]
     pub chunks: ::prost::alloc::vec::Vec<ChunkRequest>,
     /// The client is about to drop its own copy of the stored chunks. For a week, the cluster does not abandon the upload
-    /// because of silence. The supernodes still abort it after `session_idle_max`. Ignored below feature level 10.
+    /// because of silence. The supernodes still abort it after `session_idle_max`.
     #[prost(bool, tag = "4")]
     pub hold: bool,
     /// The machine of the caller. A node on it becomes the primary, unless it is much fuller or busier than the others.
@@ -117,7 +117,7 @@ pub struct SealRequest {
     pub digest: ::prost::bytes::Bytes,
     #[prost(uint32, tag = "6")]
     pub wait_millis: u32,
-    /// Set this only if the earlier version's manifest has `shares_chunks`.
+    /// Set this only if the base's manifest has `shares_chunks`.
     #[prost(message, optional, tag = "7")]
     pub kept: ::core::option::Option<KeptChunks>,
 }
@@ -327,7 +327,7 @@ pub struct GetManifestReply {
     pub grants_expire_in_millis: u64,
     #[prost(bytes = "bytes", tag = "8")]
     pub cluster_id: ::prost::bytes::Bytes,
-    /// The cluster accepts `SealRequest.kept`.
+    /// The cluster accepts `SealRequest.kept`. False in a route, whose chunks may come from other clusters.
     #[prost(bool, tag = "10")]
     pub shares_chunks: bool,
 }

@@ -6,7 +6,7 @@ pub struct HelloRequest {
     pub protocol_version_min: u32,
     #[prost(uint32, tag = "2")]
     pub protocol_version_max: u32,
-    /// Program and version, for the log.
+    /// PROGRAM/VERSION. The programs of DBFS are refused if they are older than the previous release.
     #[prost(string, tag = "3")]
     pub agent: ::prost::alloc::string::String,
 }

@@ -148,7 +148,7 @@ pub struct MemberReport {
     /// How long its slow log writes took recently.
     #[prost(uint64, tag = "3")]
     pub sync_millis: u64,
-    /// Its build reads `AppendRequest.unsettled_millis`.
+    /// Always true. Without it, a leader of release 0.4.0 never lets its group become quiet.
     #[prost(bool, tag = "4")]
     pub supports_quiet: bool,
 }
@@ -280,6 +280,9 @@ pub struct DescribeReply {
     /// The last entry of the member's log. A member that has just started does not vote for a candidate with an older log.
     #[prost(message, optional, tag = "12")]
     pub last_log: ::core::option::Option<LogId>,
+    /// The lowest feature level at which the member's build serves. 0 from release 0.4.0, which lacks `force_level`.
+    #[prost(uint32, tag = "13")]
+    pub floor: u32,
     #[prost(message, optional, tag = "20")]
     pub report: ::core::option::Option<MemberReport>,
     /// 0 until the group is rebuilt (`runtime/consensus/src/timeline.rs`).

@@ -115,7 +115,7 @@ pub struct Entry {
     /// Set by the leader, in milliseconds. Applying an entry never lowers the cluster time.
     #[prost(uint64, tag = "2")]
     pub cluster_time: u64,
-    #[prost(oneof = "entry::Kind", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 30")]
+    #[prost(oneof = "entry::Kind", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 30")]
     pub kind: ::core::option::Option<entry::Kind>,
 }
 /// Nested message and enum types in `Entry`.
@@ -150,6 +150,9 @@ pub mod entry {
         /// Records an administrator's vote policy for a member.
         #[prost(message, tag = "11")]
         SetVotePolicy(super::SetVotePolicy),
+        /// Raises the feature level to `Machine::FLOOR`, whatever the members support. Release 0.4.0 stops at this entry.
+        #[prost(message, tag = "12")]
+        ForceLevel(super::RaiseLevel),
         /// Needs the feature level `Machine::HISTORY_LEVEL`.
         #[prost(message, tag = "30")]
         History(super::HistoryStep),

@@ -37,7 +37,7 @@ pub struct HeartbeatRequest {
     /// The outcome of the last order that this leader executed or refused.
     #[prost(message, optional, tag = "7")]
     pub last_order: ::core::option::Option<OrderOutcome>,
-    /// The feature level in force in the cluster; 0 from builds that do not report it.
+    /// The feature level in force in the cluster.
     #[prost(uint32, tag = "8")]
     pub feature_level: u32,
     #[prost(message, optional, tag = "45")]
@@ -166,7 +166,6 @@ pub struct HeartbeatReply {
     /// The supernodes hold too much inline data: call BeginMoves.
     #[prost(bool, tag = "10")]
     pub moves_wait: bool,
-    /// Empty from builds that do not report it.
     #[prost(bytes = "bytes", tag = "45")]
     pub names_group_id: ::prost::bytes::Bytes,
     /// Files are copied between clusters: call PollCopies.
@@ -310,7 +309,7 @@ pub struct TicketRules {
     /// How far the time of a quiet names group is ahead of `names_time_millis`.
     #[prost(uint64, tag = "141")]
     pub unsettled_millis: u64,
-    /// The epoch to which that time belongs. Absent from older supernodes.
+    /// The epoch to which that time belongs. Absent from supernodes of 0.4.0.
     #[prost(uint64, optional, tag = "8")]
     pub names_epoch: ::core::option::Option<u64>,
     /// Keys that sign tickets: current and previous.
@@ -324,7 +323,6 @@ pub struct TicketRules {
     pub more: bool,
     #[prost(message, repeated, tag = "5")]
     pub supernodes: ::prost::alloc::vec::Vec<super::super::names::v1::Endpoint>,
-    /// Empty from builds that do not report it.
     #[prost(bytes = "bytes", tag = "45")]
     pub names_group_id: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "70")]
@@ -366,7 +364,7 @@ pub struct PublishItem {
     /// The trace of the client's seal request, as in the header `traceparent`; empty if unknown.
     #[prost(string, tag = "5")]
     pub trace_parent: ::prost::alloc::string::String,
-    /// Only for a small version, and only if all nodes can serve it by its ticket.
+    /// Only for a small version.
     #[prost(message, optional, tag = "6")]
     pub replica: ::core::option::Option<super::super::ticket::v1::ReplicaHint>,
     /// Only if the leader that sends the item has sealed the version.

@@ -19,7 +19,10 @@ pub struct InspectReply {
     /// The id of its current master key. Empty if it does not encrypt its data.
     #[prost(string, tag = "40")]
     pub master_key_id: ::prost::alloc::string::String,
-    /// Its id in its group; 0 from builds that do not report it.
+    /// Empty unless it refuses requests because its feature level is below that of the previous release.
+    #[prost(string, tag = "5")]
+    pub not_serving_because: ::prost::alloc::string::String,
+    /// Its id in its group.
     #[prost(uint64, tag = "60")]
     pub node_id: u64,
     /// The ids of the members of its group that it cannot connect to.

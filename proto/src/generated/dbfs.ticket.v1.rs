@@ -29,7 +29,7 @@ pub struct Body {
     #[prost(uint64, tag = "45")]
     pub names_timeline: u64,
     /// The epoch of the supernodes in which it was issued. A node refuses the ticket if their time may have gone back
-    /// since then. Absent in login tokens, in the tickets of servers, and from older supernodes.
+    /// since then. Absent in login tokens, in the tickets of servers, and from supernodes of 0.4.0.
     #[prost(uint64, optional, tag = "11")]
     pub names_epoch: ::core::option::Option<u64>,
     #[prost(oneof = "body::Purpose", tags = "4, 5, 6, 9, 10")]
@@ -84,7 +84,7 @@ pub struct Upload {
     /// The user whose quota limits the upload. Absent: the uploader.
     #[prost(uint64, optional, tag = "7")]
     pub charged_to: ::core::option::Option<u64>,
-    /// The bucket's name. An update may keep chunks only within a bucket. Empty in the tickets of older supernodes.
+    /// The bucket's name. An update may keep chunks only within a bucket.
     #[prost(string, tag = "8")]
     pub bucket: ::prost::alloc::string::String,
 }
@@ -105,7 +105,7 @@ pub struct Read {
     #[prost(message, repeated, tag = "5")]
     pub others: ::prost::alloc::vec::Vec<Location>,
     /// The version's BLAKE3 digest and size. With them, any cluster may serve the version from its read cache. Empty and 0
-    /// in the tickets of older supernodes, and in those for copies across clusters.
+    /// in the tickets for copies across clusters.
     #[prost(bytes = "bytes", tag = "6")]
     pub digest: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "7")]
