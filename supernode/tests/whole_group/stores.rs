@@ -103,7 +103,7 @@ async fn retried_creation_returns_its_store_and_heartbeats_carry_it_until_the_pu
 
     let definition = created.definition.unwrap();
     let beat = async |stores_dropped| {
-        let reply = cluster.send(HeartbeatRequest { stores_dropped, ..report(cluster) }).await.unwrap();
+        let reply = cluster.send(HeartbeatRequest { stores_dropped, ..cluster.report() }).await.unwrap();
         (reply.stores, reply.dropped_stores)
     };
     assert_eq!(beat(vec![definition.id, u64::MAX]).await, (vec![definition.clone()], vec![]));

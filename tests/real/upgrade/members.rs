@@ -167,7 +167,7 @@ fn dump(tables: &Connection) -> rusqlite::Result<BTreeSet<String>> {
     let mut lines = BTreeSet::new();
     for table in row::all::<String>(tables, query, [])? {
         let mut statement = tables.prepare(&format!("SELECT * FROM \"{table}\""))?;
-        let columns: BTreeSet<String> = statement.column_names().into_iter().map(str::to_owned).collect();
+        let columns: BTreeSet<String> = statement.column_names().map(str::to_owned).collect();
         let mut rows = statement.query([])?;
         while let Some(found) = rows.next()? {
             let values: rusqlite::Result<Vec<Value>> = columns.iter().map(|name| found.get(name.as_str())).collect();

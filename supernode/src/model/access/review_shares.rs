@@ -13,7 +13,7 @@ use proto::names_log::v1::command::Body as Command;
 use proto::rights::Rights;
 use raft_server::row;
 
-use crate::model::access::share::{self, Share};
+use crate::model::access::share::Share;
 use crate::model::access::share_target::{self, Location, ShareTarget};
 use crate::model::access::{access_key, revoke_keys, share_pause};
 use crate::model::apply_context::ApplyContext;

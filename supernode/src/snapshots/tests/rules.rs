@@ -167,7 +167,7 @@ fn a_schedule_keeps_its_counts_and_spares_locked_snapshots() {
         "daily-1970-01-02-000000",
     ];
     assert_eq!(names(&group), kept);
-    let overdue = |wall_millis| status(&group.tables, wall_millis).unwrap().unwrap().overdue_buckets;
+    let overdue = |wall_millis| status(&group.tables, wall_millis).unwrap().overdue_buckets;
     assert_eq!((overdue(25 * HOUR + 60_000), overdue(25 * HOUR + 600_000)), (vec![], vec!["ada".to_owned()]));
     assert_eq!(schedule(&mut group, "ada", "off"), "ok");
     group.now = 100 * HOUR;

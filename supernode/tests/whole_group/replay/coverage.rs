@@ -11,7 +11,7 @@ use protox::prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, Mes
 
 use super::member::decode;
 use super::recording::{Declaration, Recording};
-use super::{PREVIOUS_LEVEL, recordings};
+use super::recordings;
 
 static COMMAND: LazyLock<MessageDescriptor> = LazyLock::new(|| {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto/proto");
@@ -41,7 +41,7 @@ fn collect_cases(message: &DynamicMessage, cases: &mut Vec<String>) {
 }
 
 pub fn declaration_of(command: &Command) -> Declaration {
-    let level_of = |command: &Command| NamesMachine::level_of(command).get().max(PREVIOUS_LEVEL);
+    let level_of = |command: &Command| NamesMachine::level_of(command).get().max(NamesMachine::FLOOR.get());
     Declaration {
         space_use: format!("{:?}", NamesMachine::space_use(command)),
         level: level_of(command),
@@ -91,8 +91,8 @@ fn commands_have_the_recorded_level_and_use_of_space() {
     assert_eq!(commands.len(), declarations.len());
     for (command, recorded) in commands.iter().zip(declarations) {
         let expected = Declaration {
-            level: recorded.level.max(PREVIOUS_LEVEL),
-            level_of_body: recorded.level_of_body.max(PREVIOUS_LEVEL),
+            level: recorded.level.max(NamesMachine::FLOOR.get()),
+            level_of_body: recorded.level_of_body.max(NamesMachine::FLOOR.get()),
             ..recorded
         };
         assert_eq!(declaration_of(command), expected, "{command:?}");
