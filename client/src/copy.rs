@@ -17,7 +17,7 @@ use futures::{FutureExt, TryFutureExt};
 use proto::metadata::{EXECUTABLE, MODE, NT_ACL, OF_ACCESS, OF_ACLS, for_copy};
 use proto::names::v1 as names;
 use proto::objects::v1::{self as wire, change::Action};
-use proto::objects::{alias, is_name, key_of_copy, path_of_key, remainder_of_alias};
+use proto::objects::{Purpose, alias, is_name, key_of_copy, path_of_key, remainder_of_alias};
 use serde::Serialize;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio_util::io::StreamReader;
@@ -268,14 +268,17 @@ impl Client {
             Ok((source, content, object))
         };
         let (source, content, object) = shutdown.guard(resolving).await.unwrap_or(Err(Error::Interrupted))?;
-        let write = write_of_copy(object, from, to);
-        let key = write.as_ref().filter(|write| write.by_path.is_none()).map(|write| write.key.clone());
-        let (bucket, mut metadata) = (bucket_of(to)?, for_copy(source.metadata.clone()));
+        let purpose = purpose_of_copy(object, from, to).map(Box::new);
+        let key = match purpose.as_deref() {
+            Some(Purpose::Object(object)) => Some(object.key.clone()),
+            _ => None,
+        };
+        let bucket = bucket_of(to)?;
         let of_key = key.as_ref().map(|key| path_of_key(&bucket, key)).transpose();
         let of_key = of_key.map_err(|error| Error::Invalid(error.to_string()))?;
         let to = of_key.as_ref().unwrap_or(to);
-        metadata.extend(write.map(|write| write.to_metadata()));
-        let options = UploadOptions { condition, metadata, progress, shutdown, ..UploadOptions::default() };
+        let metadata = for_copy(source.metadata.clone());
+        let options = UploadOptions { condition, metadata, purpose, progress, shutdown, ..UploadOptions::default() };
         let (writer, mut reader) = tokio::io::duplex(PIPE_BYTES);
         let window = chunk_size_max.map_or(DOWNLOAD_WINDOW, |chunk_size| chunk_size.min(DOWNLOAD_WINDOW));
         let download = self.objects().read(content, None, Sink::writer_with_window(writer, window));
@@ -352,16 +355,17 @@ fn without_digests(mut object: wire::Object) -> wire::Object {
 }
 
 /// Carries the key and the attributes of `source` to its copy. Returns `None` if the path alone says everything.
-fn write_of_copy(source: wire::Object, from: &RemotePath, to: &RemotePath) -> Option<wire::Write> {
+fn purpose_of_copy(source: wire::Object, from: &RemotePath, to: &RemotePath) -> Option<Purpose> {
     let wire::Attributes { digests, headers, tags, parts, .. } = source.attributes.unwrap_or_default();
     // The copy has no parts, so the digests of a multipart object do not describe it.
     let digests = digests.map(|digests| if parts == 0 { digests } else { wire::Digests::default() });
     let attributes = wire::Attributes { digests, headers, tags, ..Default::default() };
-    let (is_plain, attributes) = (attributes == wire::Attributes::default(), Some(attributes));
     match key_of_copy(&source.key, from, to) {
-        Some(key) => Some(wire::Write { key, attributes, ..Default::default() }),
-        None if is_plain => None,
-        None => Some(wire::Write { attributes, by_path: Some(wire::ByPath::default()), ..Default::default() }),
+        Some(key) => {
+            Some(Purpose::Object(wire::ObjectWrite { key, attributes: Some(attributes), ..Default::default() }))
+        }
+        None if attributes == wire::Attributes::default() => None,
+        None => Some(Purpose::File(attributes)),
     }
 }
 

@@ -17,13 +17,15 @@
 
 use std::fmt::Write as _;
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use common::ids::Digest;
 use common::path::{self, COMPONENT_BYTES_MAX, RemotePath};
 use prost::Message;
 
+use crate::mounts::v1 as mounts;
+
 generated!(pub, "objects");
+
+pub use v1::upload_purpose::Purpose;
 
 /// The longest key, in bytes.
 pub const KEY_BYTES_MAX: usize = 1024;
@@ -50,11 +52,10 @@ pub const IMPORT_DIGESTS_MAX: usize = 1024;
 /// The size limit of a request. It has room for the ids of [`PARTS_MAX`] parts.
 pub const REQUEST_BYTES_MAX: usize = 512 << 10;
 
-/// The metadata key under which an upload carries a [`v1::Write`], in Base64. It is not stored.
+/// The metadata key in which release 0.4.0 sends and expects an upload's purpose, as a [`v1::Write`] in Base64. It is
+/// not stored.
 pub const WRITE_KEY: &str = "dbfs.write";
 
-/// Precedes a write with an origin. It is not Base64, so servers that would ignore the origin refuse the write.
-const IMPORT_PREFIX: &str = "import:";
 const SOURCE_BYTES_MAX: usize = 32;
 /// The start of the year 2262, in which nanoseconds since 1970 overflow.
 const ORIGIN_MILLIS_MAX: u64 = 9_214_646_400_000;
@@ -149,23 +150,65 @@ pub fn path_of_key(bucket: &str, key: &str) -> Result<RemotePath, path::Error> {
     format!("/{bucket}/{}{}", key.strip_suffix(rest).unwrap_or_default(), alias(rest, 0)).parse()
 }
 
-impl v1::Write {
-    /// The metadata entry that carries this message.
-    pub fn to_metadata(&self) -> (String, String) {
-        let mut value = self.origin().map_or("", |_| IMPORT_PREFIX).to_owned();
-        BASE64_STANDARD.encode_string(self.encode_to_vec(), &mut value);
-        (WRITE_KEY.to_owned(), value)
+impl Purpose {
+    /// An update whose metadata was derived from the file's metadata `seen`. It changes only the entries that differ
+    /// from `seen`, and so undoes no change of another client (P15).
+    pub fn update_from(seen: impl IntoIterator<Item = (String, String)>) -> Self {
+        let entries = seen.into_iter().map(|(key, value)| mounts::Pair { key, value }).collect();
+        Self::Update(v1::FileUpdate { seen: Some(mounts::SeenMetadata { entries }), ..v1::FileUpdate::default() })
     }
 
+    /// Sets the S3 digests of the content. A mount's write and a blob have none.
+    pub fn set_digests(&mut self, digests: v1::Digests) {
+        match self {
+            Self::Object(object) => object.attributes.get_or_insert_default().digests = Some(digests),
+            Self::Part(part) => part.digests = Some(digests),
+            Self::File(attributes) => attributes.digests = Some(digests),
+            Self::Update(update) => update.digests = Some(digests),
+            Self::Mount(_) | Self::Blob(_) => {}
+        }
+    }
+}
+
+/// The result is part of an upload's digest, so every release must convert a purpose in the same way (P4).
+impl From<Purpose> for v1::Write {
+    fn from(purpose: Purpose) -> Self {
+        let plain = Self::default();
+        let of_digests = |digests| v1::Attributes { digests: Some(digests), ..v1::Attributes::default() };
+        match purpose {
+            Purpose::Object(v1::ObjectWrite { key, attributes, assumes_versioning, from_form, from_copy }) => {
+                Self { key, attributes, assumes_versioning, from_form, from_copy, ..plain }
+            }
+            Purpose::Part(v1::PartWrite { key, multipart_id, part_number, digests }) => Self {
+                key,
+                attributes: digests.map(of_digests),
+                multipart_id: Some(multipart_id),
+                part_number,
+                ..plain
+            },
+            Purpose::File(attributes) => {
+                Self { attributes: Some(attributes), by_path: Some(v1::ByPath::default()), ..plain }
+            }
+            Purpose::Update(v1::FileUpdate { seen, digests, digest }) => {
+                let by_path = Some(v1::ByPath { update: true, digest, seen });
+                Self { attributes: digests.map(of_digests), by_path, ..plain }
+            }
+            Purpose::Mount(mount) => Self { mount: Some(mount), ..plain },
+            Purpose::Blob(_) => Self { for_append: true, ..plain },
+        }
+    }
+}
+
+impl From<Purpose> for Box<v1::UploadPurpose> {
+    fn from(purpose: Purpose) -> Self {
+        Self::new(v1::UploadPurpose { purpose: Some(purpose) })
+    }
+}
+
+impl v1::Write {
     /// Set if the upload imports a version.
     pub fn origin(&self) -> Option<&v1::Origin> {
         self.attributes.as_ref()?.origin.as_deref()
-    }
-
-    /// Parses the value of the entry [`WRITE_KEY`].
-    pub fn from_metadata(value: &str) -> Option<Self> {
-        let value = value.strip_prefix(IMPORT_PREFIX).unwrap_or(value);
-        Self::decode(BASE64_STANDARD.decode(value).ok()?.as_slice()).ok()
     }
 
     /// Whether the upload is a part that may follow other parts. Such a part is never stored inline: it would move to
@@ -180,7 +223,7 @@ impl v1::Write {
     }
 
     /// The metadata from which the writer has derived that of the new version.
-    pub fn seen_metadata(&self) -> Option<&crate::mounts::v1::SeenMetadata> {
+    pub fn seen_metadata(&self) -> Option<&mounts::SeenMetadata> {
         let of_mount = self.mount.as_ref().and_then(|mount| mount.target.as_ref()?.seen.as_ref());
         of_mount.or_else(|| self.by_path.as_ref()?.seen.as_ref())
     }
@@ -322,15 +365,6 @@ mod tests {
         let path = path_of_key("b", "x//y.txt").unwrap().to_string();
         assert!(path.starts_with("/b/x/%2Fy~") && path.ends_with(".txt"), "{path}");
         assert_ne!(alias("a", 0), alias("a", 1));
-    }
-
-    #[test]
-    fn write_with_origin_is_malformed_for_earlier_servers() {
-        let attributes = v1::Attributes { origin: Some(Box::default()), ..Default::default() };
-        let write = v1::Write { attributes: Some(attributes), ..Default::default() };
-        let value = write.to_metadata().1;
-        assert!(BASE64_STANDARD.decode(&value).is_err());
-        assert_eq!(v1::Write::from_metadata(&value), Some(write));
     }
 
     #[test]

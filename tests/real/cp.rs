@@ -4,7 +4,7 @@ use client::Client;
 use client::upload::{Source, UploadOptions};
 use dbfs_tests::{Installation, Shape, digest_of, until, write_generated};
 use proto::objects::v1::{self as wire, change::Action};
-use proto::objects::{PART_BYTES_MIN, path_of_key};
+use proto::objects::{PART_BYTES_MIN, Purpose, path_of_key};
 
 use crate::sharing::actor::Actor;
 
@@ -141,9 +141,8 @@ pub(crate) async fn upload_parts(client: &Client, bucket: &str, key: &str, parts
     let multipart_id = change(client, bucket, key, Action::CreateMultipart(wire::Description::default())).await;
     let mut complete = wire::CompleteMultipart { multipart_id, ..wire::CompleteMultipart::default() };
     for (part_number, part) in (1..).zip(parts) {
-        let write =
-            wire::Write { key: key.to_owned(), multipart_id: Some(multipart_id), part_number, ..Default::default() };
-        let options = UploadOptions { metadata: [write.to_metadata()].into(), ..UploadOptions::default() };
+        let purpose = Purpose::Part(wire::PartWrite { key: key.to_owned(), multipart_id, part_number, digests: None });
+        let options = UploadOptions { purpose: Some(Box::new(purpose)), ..UploadOptions::default() };
         let path = path_of_key(bucket, key).unwrap();
         complete.parts.push(client.upload(Source::bytes(part.to_vec()), &path, options).await.unwrap().version.get());
     }

@@ -4,16 +4,14 @@
 //! Their deadlines are in cluster time, which stands still in the archive. Machines and invitations are in the fixtures
 //! of `server/upgrade.rs`.
 
-use std::collections::BTreeMap;
-
 use client::Client;
 use client::changes::ChangeKind;
 use client::download::{DownloadOptions, Sink};
 use client::upload::{Source, UploadOptions};
 use common::path::RemotePath;
 use dbfs_tests::{Installation, Ran, digest_of, until};
-use proto::objects::v1 as objects;
 use proto::objects::v1::change::Action;
+use proto::objects::{Purpose, v1 as objects};
 use proto::webhooks::v1::{Rule, Rules};
 
 use crate::clients::connect;
@@ -216,8 +214,8 @@ fn write_imported(client: &Client) {
             continue;
         }
         let attributes = Some(objects::Attributes { origin: Some(Box::new(origin)), ..Default::default() });
-        let write = objects::Write { key: "file".into(), attributes, ..Default::default() };
-        let options = UploadOptions { metadata: BTreeMap::from([write.to_metadata()]), ..UploadOptions::default() };
+        let purpose = Purpose::Object(objects::ObjectWrite { key: "file".into(), attributes, ..Default::default() });
+        let options = UploadOptions { purpose: Some(Box::new(purpose)), ..UploadOptions::default() };
         block_on(client.upload(Source::bytes(id), &remote(IMPORTED), options)).unwrap();
     }
 }

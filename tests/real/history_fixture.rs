@@ -1,14 +1,12 @@
 //! The part of a fixture that uses feature level 11: version history, copies, multipart uploads and aliases.
 
-use std::collections::BTreeMap;
-
 use client::Client;
 use client::download::{DownloadOptions, Sink};
 use client::upload::{Source, UploadOptions};
 use common::ids::VersionId;
 use dbfs_tests::{Installation, digest_of, eventually};
 use proto::objects::v1::change::Action;
-use proto::objects::{PART_BYTES_MIN, path_of_key, v1 as objects};
+use proto::objects::{PART_BYTES_MIN, Purpose, path_of_key, v1 as objects};
 
 use crate::clients::connect;
 
@@ -74,7 +72,8 @@ async fn write_with(client: &Client) -> Vec<u64> {
     };
     let change = async |key: &str, action| client.objects().change(request(key, action)).await.unwrap().version;
     let put = async |(key, parts): File| {
-        upload(client, objects::Write { key: key.into(), ..Default::default() }, parts).await
+        let object = objects::ObjectWrite { key: key.into(), ..Default::default() };
+        upload(client, key, Purpose::Object(object), parts).await
     };
     let copy = async |source_key: &str, source_version, key: &str| {
         let description = Some(objects::Description::default());
@@ -99,8 +98,8 @@ async fn write_with(client: &Client) -> Vec<u64> {
 
     let multipart_id = change("multipart", Action::CreateMultipart(objects::Description::default())).await;
     let put_part = async |key: &str, id, part_number, part: (&str, u64)| {
-        let write = objects::Write { key: key.into(), multipart_id: Some(id), part_number, ..Default::default() };
-        upload(client, write, &[part]).await
+        let write = objects::PartWrite { key: key.into(), multipart_id: id, part_number, digests: None };
+        upload(client, key, Purpose::Part(write), &[part]).await
     };
     let parts = vec![
         put_part("multipart", multipart_id, 1, PARTS[0]).await,
@@ -117,9 +116,9 @@ async fn write_with(client: &Client) -> Vec<u64> {
 }
 
 /// Returns the id of the new version or part.
-async fn upload(client: &Client, write: objects::Write, parts: &[(&str, u64)]) -> u64 {
-    let options = UploadOptions { metadata: BTreeMap::from([write.to_metadata()]), ..UploadOptions::default() };
-    let path = path_of_key(BUCKET, &write.key).unwrap();
+async fn upload(client: &Client, key: &str, purpose: Purpose, parts: &[(&str, u64)]) -> u64 {
+    let options = UploadOptions { purpose: Some(Box::new(purpose)), ..UploadOptions::default() };
+    let path = path_of_key(BUCKET, key).unwrap();
     client.upload(Source::bytes(content(parts)), &path, options).await.unwrap().version.get()
 }
 

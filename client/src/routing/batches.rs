@@ -19,7 +19,7 @@ use prost::Message;
 use proto::control::Answer;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as names;
-use proto::objects::v1 as objects;
+use proto::objects::{Purpose, v1 as objects};
 use tokio::sync::oneshot;
 
 use super::call::ChangeKey;
@@ -29,6 +29,8 @@ use crate::error::Error;
 
 /// The servers also limit the decoded size of a request, so a short metadata entry counts as this much.
 const METADATA_ENTRY_BYTES: usize = 112;
+/// A decoded purpose without its lists is as large as this many metadata entries.
+const PURPOSE_ENTRIES: usize = 5;
 
 /// The result of a batched request, with one result per item.
 type Outcomes<R> = Result<Vec<Result<R, Error>>, Error>;
@@ -161,12 +163,25 @@ impl Router {
     }
 }
 
+/// The number of elements in the lists of an inline file's `purpose`.
+fn count_pairs(purpose: &Purpose) -> usize {
+    match purpose {
+        Purpose::Object(objects::ObjectWrite { attributes: Some(attributes), .. }) | Purpose::File(attributes) => {
+            attributes.headers.len() + attributes.tags.len()
+        }
+        Purpose::Update(objects::FileUpdate { seen: Some(seen), .. }) => seen.entries.len(),
+        _ => 0,
+    }
+}
+
 impl Item for names::FilePut {
     type Reply = StoredFile;
     const OVERLAP: Overlap = Overlap::WhenFull;
 
     fn request_bytes(&self) -> usize {
-        self.encoded_len().max(self.metadata.len() * METADATA_ENTRY_BYTES)
+        let purpose = self.purpose.as_ref().and_then(|given| given.purpose.as_ref());
+        let entries = self.metadata.len() + purpose.map_or(0, |purpose| PURPOSE_ENTRIES + count_pairs(purpose));
+        self.encoded_len().max(entries * METADATA_ENTRY_BYTES)
     }
 
     fn queue(router: &Router) -> &RequestQueue<Self, Self::Reply> {

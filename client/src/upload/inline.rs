@@ -12,10 +12,10 @@ use common::path::RemotePath;
 use common::units::ByteCount;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as names;
-use proto::objects::WRITE_KEY;
-use proto::objects::v1::Write;
+use proto::objects::Purpose;
 
 use super::failed_upload::{abort_by_key, content_mismatch_error, is_login_error, not_started_error, proves_absence};
+use super::purpose::{self, PurposeFields};
 use super::receipt::{CopyPlace, UploadReceipt};
 use super::session::UploadOutcome;
 use super::source::content::Content;
@@ -36,10 +36,13 @@ pub(super) async fn store(
     options: &UploadOptions,
 ) -> Result<Option<UploadReceipt>, Error> {
     let bytes_max = router.small_file_bytes_max();
-    let write = options.metadata.get(WRITE_KEY).and_then(|text| Write::from_metadata(text));
-    // A mount stores its inline files by itself.
-    let needs_cluster =
-        write.is_some_and(|write| write.mount.is_some() || (source.size() > 0 && write.is_later_part()));
+    let needs_cluster = match options.purpose.as_deref() {
+        // A mount stores its inline files by itself.
+        Some(Purpose::Mount(_)) => true,
+        // The supernodes would refuse it: see `Write::is_later_part`.
+        Some(Purpose::Part(part)) => source.size() > 0 && part.part_number > 1,
+        _ => false,
+    };
     if bytes_max == 0 || source.size() > bytes_max || needs_cluster {
         return Ok(None);
     }
@@ -47,12 +50,15 @@ pub(super) async fn store(
         return Ok(None);
     };
     let content = content_of(&bytes);
+    let PurposeFields { metadata, purpose } =
+        purpose::encode(router, options).map_err(|error| not_started_error(path, error))?;
     let file = names::FilePut {
         idempotency_key: key.key.bytes().to_vec().into(),
         key_born_millis: key.born.as_millis(),
         path: path.to_string(),
         condition: Some(options.condition.into()),
-        metadata: options.metadata.clone().into_iter().collect(),
+        metadata,
+        purpose,
         content: bytes,
         digest: content.digest.bytes().to_vec().into(),
         request_id: router.item_request_id(),

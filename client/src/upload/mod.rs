@@ -24,6 +24,7 @@ mod mount_calls;
 mod options;
 mod plan_cache;
 mod plans;
+mod purpose;
 mod put;
 mod read_back;
 mod receipt;
@@ -117,7 +118,7 @@ pub(crate) async fn run(
         };
         let is_update = scope == SendScope::Changes;
         let update = if is_update {
-            Box::pin(update::announce(router, path, &options.metadata, input.repeatable())).await?
+            Box::pin(update::announce(router, path, options.purpose.as_deref(), input.repeatable())).await?
         } else {
             None
         };
@@ -125,7 +126,7 @@ pub(crate) async fn run(
     };
     let begin = options.shutdown.guard(beginning).await.unwrap_or(Err(Error::Interrupted));
     let (input, key, update) = begin.map_err(|error| failed_upload::not_started_error(path, error))?;
-    options.metadata.extend(update);
+    options.purpose = update.or(options.purpose);
     if let Some(resumed) = &resumed {
         resumed.check_source(input.stamp())?;
     }

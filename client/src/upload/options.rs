@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use common::shutdown::Shutdown;
+use proto::objects::Purpose;
 
 use super::checkpoint::Checkpoint;
 use super::condition::Condition;
@@ -27,6 +28,8 @@ pub struct UploadOptions {
     pub condition: Condition,
     /// Metadata stored with the version.
     pub metadata: BTreeMap<String, String>,
+    /// `None` for a plain file. With a purpose other than an update, the upload leaves `checkpoint` empty.
+    pub purpose: Option<Box<Purpose>>,
     /// A key from [`crate::Client::upload_key`], to retry an earlier upload; `None` for a new one.
     pub key: Option<UploadKey>,
     /// The counters that the upload updates.

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use common::ids::{ClusterId, UploadId};
 use common::path::RemotePath;
 use proto::bulk::receipt::Receipt;
+use proto::objects::Purpose;
 
 use super::checkpoint::{Checkpoint, FORMAT, ResumeState, decode, encode};
 use super::key::UploadKey;
 use super::options::UploadOptions;
 use super::session::OpenedUpload;
 use super::source::stamp::SourceStamp;
-use super::update::is_announcement;
 use crate::error::Error;
 
 impl Checkpoint {
@@ -24,18 +24,17 @@ impl Checkpoint {
         source: Option<SourceStamp>,
         known: &BTreeMap<u32, Receipt>,
     ) {
+        // The state has no purpose. Only that of an update may differ in a retry.
+        if !matches!(options.purpose.as_deref(), None | Some(Purpose::Update(_))) {
+            return;
+        }
         let receipts = known.iter().map(|(index, receipt)| (*index, encode(receipt))).collect();
         self.set(ResumeState {
             format: FORMAT,
             key,
             path: session.path.to_string(),
             condition: options.condition,
-            metadata: options
-                .metadata
-                .clone()
-                .into_iter()
-                .filter(|(key, value)| !is_announcement(key, value))
-                .collect(),
+            metadata: options.metadata.clone(),
             cluster: session.cluster_name.clone(),
             upload: session.upload,
             cluster_id: session.cluster_id,
@@ -70,6 +69,7 @@ impl ResumeState {
         let options = UploadOptions {
             condition: self.condition,
             metadata: self.metadata.clone(),
+            purpose: None,
             key: Some(self.key),
             ..options
         };

@@ -18,6 +18,7 @@ use proto::control::Rpc;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as names;
 
+use super::purpose::{self, PurposeFields};
 use super::{Condition, UploadKey, UploadOptions};
 use crate::buffer::BufferPool;
 use crate::download::BaseVersion;
@@ -107,6 +108,7 @@ pub(super) async fn open(
     expected: UploadHints,
     options: &UploadOptions,
 ) -> Result<OpenOutcome, Error> {
+    let PurposeFields { metadata, purpose } = purpose::encode(router, options)?;
     let request = names::OpenUploadRequest {
         idempotency_key: key.key.bytes().to_vec().into(),
         key_born_millis: key.born.as_millis(),
@@ -114,7 +116,8 @@ pub(super) async fn open(
         size_hint: expected.size,
         is_sparse: expected.is_sparse,
         condition: Some(options.condition.into()),
-        metadata: options.metadata.clone().into_iter().collect(),
+        metadata,
+        purpose,
         repeatable: expected.repeatable,
         chunk_bytes_max: expected.chunk_bytes_max,
         home_cluster_id: expected.cluster.map_or_else(|| router.home_id(), |id| id.bytes().to_vec().into()),

@@ -3,7 +3,6 @@
 //! The supernodes copy the headers and tags when they publish the update. Only the client can compute the new MD5, with
 //! which S3 clients detect the change.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use common::error::Kind;
@@ -11,8 +10,8 @@ use common::path::RemotePath;
 use md5::{Digest, Md5};
 use proto::error::ErrorCode;
 use proto::metadata::S3_MD5;
-use proto::objects::WRITE_KEY;
-use proto::objects::v1::{Attributes, ByPath, Digests, Object, Write};
+use proto::objects::Purpose;
+use proto::objects::v1::{Attributes, Digests, FileUpdate, Object};
 
 use super::source::repeatable::SeekableSource;
 use crate::buffer::{BufferPool, FRAME_BYTES};
@@ -24,37 +23,31 @@ use crate::task::run_blocking;
 /// The bytes that are hashed between two chances to cancel the upload.
 const HASH_STEP_BYTES: u64 = 32 << 20;
 
-/// The metadata entry that announces an update of the file at `path`. Returns `None` if `metadata` describes another
-/// kind of write, or if there is no file that the caller can read.
+/// The purpose of an update of the file at `path`. Returns `None` if the caller has `given` another kind of purpose, or
+/// if there is no file that the caller can read.
 pub(super) async fn announce(
     router: &Router,
     path: &RemotePath,
-    metadata: &BTreeMap<String, String>,
+    given: Option<&Purpose>,
     source: Option<Arc<SeekableSource>>,
-) -> Result<Option<(String, String)>, Error> {
-    let given = metadata.get(WRITE_KEY);
-    let seen = given.and_then(|text| Write::from_metadata(text)?.by_path?.seen);
-    if given.is_some() && seen.is_none() {
-        return Ok(None);
-    }
+) -> Result<Option<Box<Purpose>>, Error> {
+    let mut update = match given {
+        None => FileUpdate::default(),
+        Some(Purpose::Update(update)) => update.clone(),
+        Some(_) => return Ok(None),
+    };
     let current = match describe(router, path, None).await {
         Err(error) if matches!(error.kind(), Kind::NotFound | Kind::Denied | Kind::Conflict) => return Ok(None),
         // The upload reports an invalid path itself.
         Err(error) if error.error_code() == ErrorCode::Path => return Ok(None),
         described => described?,
     };
-    let (mut attributes, mut by_path) = (Attributes::default(), ByPath { update: true, seen, ..ByPath::default() });
     if let Some(source) = source.filter(|_| has_md5(&current)) {
         let (md5, blake3) = hash(source).await?;
-        attributes.digests = Some(Digests { md5: md5.finalize().to_vec().into(), checksum: None });
-        by_path.digest = blake3.finalize().as_bytes().to_vec().into();
+        update.digests = Some(Digests { md5: md5.finalize().to_vec().into(), checksum: None });
+        update.digest = blake3.finalize().as_bytes().to_vec().into();
     }
-    Ok(Some(Write { attributes: Some(attributes), by_path: Some(by_path), ..Write::default() }.to_metadata()))
-}
-
-/// Whether [`announce`] has made this metadata entry.
-pub(super) fn is_announcement(key: &str, value: &str) -> bool {
-    key == WRITE_KEY && Write::from_metadata(value).is_some_and(|write| write.is_update())
+    Ok(Some(Box::new(Purpose::Update(update))))
 }
 
 /// Whether S3 clients can read the MD5 of the whole content.

@@ -21,6 +21,7 @@ mod memory;
 mod names;
 mod outputs;
 mod patches;
+mod purposes;
 mod readers;
 mod replication;
 mod resume;

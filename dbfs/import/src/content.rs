@@ -13,9 +13,9 @@ use common::task;
 use common::units::CHUNK_BYTES_MAX;
 use futures::future::{BoxFuture, join_all};
 use gateway::Digester;
-use proto::objects::path_of_key;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{Change, ChecksumAlgorithm, Description, Digests, SetDigests, Write};
+use proto::objects::v1::{Change, ChecksumAlgorithm, Description, Digests, ObjectWrite, PartWrite, SetDigests};
+use proto::objects::{Purpose, path_of_key};
 use s3_client::source::{Download, Listed};
 use tokio::task::JoinSet;
 
@@ -41,29 +41,28 @@ pub(super) fn memory_bytes(size: u64) -> u64 {
 /// The version or the part that an upload becomes.
 pub(super) struct Target {
     path: RemotePath,
-    write: Write,
+    purpose: Box<Purpose>,
     metadata: BTreeMap<String, String>,
 }
 
 impl Target {
     pub(super) fn of_version(session: &Session, listed: &Listed, description: Description) -> Result<Self, Error> {
         let key = session.mapping.key(&listed.key);
+        let Description { metadata, attributes } = description;
         Ok(Self {
             path: path_of_key(&session.mapping.bucket, &key).map_err(|error| Error::Omitted(error.to_string()))?,
-            write: Write { key, attributes: description.attributes, ..Write::default() },
-            metadata: description.metadata.into_iter().map(|pair| (pair.name, pair.value)).collect(),
+            purpose: Box::new(Purpose::Object(ObjectWrite { key, attributes, ..ObjectWrite::default() })),
+            metadata: metadata.into_iter().map(|pair| (pair.name, pair.value)).collect(),
         })
     }
 
     pub(super) fn of_part(session: &Session, listed: &Listed, upload: u64, number: u32) -> Result<Self, Error> {
-        let mut target = Self::of_version(session, listed, Description::default())?;
-        target.write.multipart_id = Some(upload);
-        target.write.part_number = number;
-        Ok(target)
-    }
-
-    fn upload_metadata(&self) -> BTreeMap<String, String> {
-        self.metadata.clone().into_iter().chain([self.write.to_metadata()]).collect()
+        let key = session.mapping.key(&listed.key);
+        let part = PartWrite { key, multipart_id: upload, part_number: number, digests: None };
+        Ok(Self {
+            purpose: Box::new(Purpose::Part(part)),
+            ..Self::of_version(session, listed, Description::default())?
+        })
     }
 }
 
@@ -74,7 +73,7 @@ pub(super) struct Staged {
 }
 
 enum Place {
-    Memory(Bytes, Box<Target>),
+    Memory(Bytes, Target),
     Cluster(Box<ChunkedUpload>),
 }
 
@@ -93,11 +92,12 @@ impl Staged {
             while let Some(piece) = reader.read().await? {
                 content.extend_from_slice(&piece);
             }
-            Place::Memory(content.into(), Box::new(target.await?))
+            Place::Memory(content.into(), target.await?)
         } else {
             let target = target.await?;
             let mut options = ChunkedOptions::new(Some(size), chunk_bytes(size));
-            options.metadata = target.upload_metadata();
+            options.metadata = target.metadata;
+            options.purpose = Some(target.purpose);
             let mut upload = Box::new(session.client.open_chunked_upload(&target.path, options).await?);
             session.open_uploads.lock().insert(upload.id());
             if let Err(error) = Box::pin(send_chunks(&mut reader, &mut upload)).await {
@@ -111,17 +111,17 @@ impl Staged {
 
     pub(super) async fn empty(algorithm: Option<ChecksumAlgorithm>, target: Target) -> Result<Self, Error> {
         let digests = Digester::new(algorithm).finish().await.map_err(Error::Omitted)?;
-        Ok(Self { digests, place: Place::Memory(Bytes::new(), Box::new(target)) })
+        Ok(Self { digests, place: Place::Memory(Bytes::new(), target) })
     }
 
     /// Returns the new version.
     pub(super) async fn publish(self, session: &Session) -> Result<u64, Error> {
         let objects = session.client.objects();
         let receipt = match self.place {
-            Place::Memory(content, mut target) => {
-                target.write.attributes.get_or_insert_default().digests = Some(self.digests);
-                let options = UploadOptions { metadata: target.upload_metadata(), ..UploadOptions::default() };
-                objects.put(content, &target.path, options).await?
+            Place::Memory(content, Target { path, mut purpose, metadata }) => {
+                purpose.set_digests(self.digests);
+                let options = UploadOptions { metadata, purpose: Some(purpose), ..UploadOptions::default() };
+                objects.put(content, &path, options).await?
             }
             Place::Cluster(upload) => {
                 let id = upload.id();

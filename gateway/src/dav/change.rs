@@ -16,6 +16,7 @@ use proto::access_rule::stored;
 use proto::error::ErrorCode;
 use proto::metadata::CONTENT_TYPE;
 use proto::mounts::v1::{SetAttributes, Step};
+use proto::objects::Purpose;
 use proto::objects::v1::GetObjectRequest;
 
 use super::locks::Lock;
@@ -51,14 +52,15 @@ pub(super) async fn put(target: &Target, mut body: RequestBody) -> Result<Respon
     }
     let time = target.header("x-oc-mtime")?.and_then(proto::metadata::parse_seconds);
     let mut kept = entry.as_ref().map(dead_properties::stored).unwrap_or_default();
-    if let Some(entry) = entry {
+    let purpose = entry.as_ref().map(|entry| {
         // The request may replace the content type. The file keeps all other entries.
         let mut seen = kept.clone();
         seen.extend(entry.metadata.get(CONTENT_TYPE).map(|value| (CONTENT_TYPE.to_owned(), value.clone())));
-        client::upload::base_metadata_on(&mut kept, seen);
-    }
+        Box::new(Purpose::update_from(seen))
+    });
     kept.extend(time.into_iter().flat_map(metadata::time_entries));
-    let storing = upload::put_with_metadata(caller, path, target.condition().await?, &request.headers, kept, body);
+    let condition = target.condition().await?;
+    let storing = upload::put_with_metadata(caller, path, condition, &request.headers, kept, purpose, body);
     let stored = match storing.boxed().await {
         Ok(receipt) => Ok(receipt),
         Err(problem) => Err(map_missing_parent(conditions::map_upload_error(caller, path, problem).boxed().await)),

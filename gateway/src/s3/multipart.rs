@@ -6,9 +6,9 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use client::upload::Condition;
 use md5::{Digest as _, Md5};
-use proto::objects::PARTS_MAX;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{self as wire, Attributes, Change, Checksum, ChecksumAlgorithm, Digests, ListPartsRequest};
+use proto::objects::{PARTS_MAX, Purpose};
 use tokio::sync::Semaphore;
 
 use super::address::encode_path;
@@ -107,10 +107,9 @@ async fn store_part(call: &Call, payload: Payload, mut expected: ExpectedDigests
     {
         return Err(Error::request(format!("the upload uses {} checksums", checksum::name(algorithm))));
     }
-    let write =
-        wire::Write { key: call.key(), multipart_id: Some(upload.multipart_id), part_number, ..Default::default() };
+    let part = wire::PartWrite { key: call.key(), multipart_id: upload.multipart_id, part_number, digests: None };
     let content = Content::receive(call, payload, expected).await?;
-    let stored = object::store(call, write, BTreeMap::new(), Condition::Any, content).await;
+    let stored = object::store(call, Box::new(Purpose::Part(part)), BTreeMap::new(), Condition::Any, content).await;
     let (_, digests) = stored.inspect_err(|_| drop(known.remove(&id)))?;
     Ok(StoredObject { digests, version_id: None, encrypted: upload.encrypted })
 }

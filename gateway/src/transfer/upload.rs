@@ -16,6 +16,7 @@ use common::task;
 use common::units::CHUNK_BYTES_MAX;
 use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use headers::HeaderMapExt;
+use proto::objects::Purpose;
 use serde::Serialize;
 use tokio_util::task::AbortOnDropHandle;
 use utoipa::ToSchema;
@@ -68,7 +69,7 @@ pub(super) async fn put(
     headers: &HeaderMap,
     body: RequestBody,
 ) -> Result<UploadReceipt, Problem> {
-    put_with_metadata(caller, path, condition, headers, BTreeMap::new(), body).await
+    put_with_metadata(caller, path, condition, headers, BTreeMap::new(), None, body).await
 }
 
 pub(crate) async fn put_with_metadata(
@@ -77,9 +78,10 @@ pub(crate) async fn put_with_metadata(
     condition: Condition,
     headers: &HeaderMap,
     metadata: BTreeMap<String, String>,
+    purpose: Option<Box<Purpose>>,
     body: RequestBody,
 ) -> Result<UploadReceipt, Problem> {
-    store(caller, path, condition, headers, metadata, body).await.map_err(Problem::retry_if_upload_is_lost)
+    store(caller, path, condition, headers, metadata, purpose, body).await.map_err(Problem::retry_if_upload_is_lost)
 }
 
 async fn store(
@@ -88,6 +90,7 @@ async fn store(
     condition: Condition,
     headers: &HeaderMap,
     mut metadata: BTreeMap<String, String>,
+    purpose: Option<Box<Purpose>>,
     mut body: RequestBody,
 ) -> Result<UploadReceipt, Problem> {
     if headers.contains_key(header::CONTENT_RANGE) {
@@ -96,10 +99,12 @@ async fn store(
     metadata.extend(media_type::metadata(headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok())));
     if let Some(length) = whole_length(caller, body.length) {
         let _memory = caller.reserve(length).await?;
-        let options = UploadOptions { condition, metadata, ..UploadOptions::default() };
+        let options = UploadOptions { condition, metadata, purpose, ..UploadOptions::default() };
         return Ok(caller.objects().put(body.read_all(length).await?.into(), path, options).await?);
     }
-    let mut upload = caller.open_chunked_upload(path, options(caller, body.length, condition, metadata)?).await?;
+    let mut options = options(caller, body.length, condition, metadata)?;
+    options.purpose = purpose;
+    let mut upload = caller.open_chunked_upload(path, options).await?;
     let guard = AbortGuard::new(caller, upload.id());
     if body.length.is_none() {
         // Enforce the bucket's size limit here. If the size is unknown, the supernodes can refuse the file only after

@@ -15,6 +15,7 @@ mod groups;
 mod hostile;
 mod machines;
 mod public;
+mod purposes;
 mod replay;
 mod requests;
 mod retries;

@@ -15,7 +15,7 @@ use common::random::Random;
 use dbfs_tests::{Installation, Ran, Role, Shape, eventually, transient, until};
 use proto::mounts::v1 as mounts;
 use proto::names::v1::PatchRange;
-use proto::objects::v1 as objects;
+use proto::objects::{Purpose, v1 as objects};
 
 use crate::clients::connect;
 use crate::settings::SMALL_SEGMENTS;
@@ -85,9 +85,8 @@ impl FoldFixture {
         let contents = Vec::from_iter(lengths.iter().map(|length| self.generate(*length)));
         let mut parts = Vec::new();
         for (part_number, content) in (1..).zip(contents.clone()) {
-            let write =
-                objects::Write { key: key.into(), multipart_id: Some(multipart_id), part_number, ..Default::default() };
-            let options = UploadOptions { metadata: [write.to_metadata()].into(), ..UploadOptions::default() };
+            let part = objects::PartWrite { key: key.into(), multipart_id, part_number, digests: None };
+            let options = UploadOptions { purpose: Some(Box::new(Purpose::Part(part))), ..UploadOptions::default() };
             parts
                 .push(self.client.upload(Source::bytes(content), &remote(&path), options).await.unwrap().version.get());
         }

@@ -9,6 +9,7 @@ use proto::mounts::v1::mounts_client::MountsClient;
 use proto::mounts::v1::{DelegationKind, Place, Step};
 use proto::names::v1 as names;
 use proto::names::v1::names_client::NamesClient;
+use proto::objects::Purpose;
 use tonic::Status;
 use tonic::transport::Channel;
 
@@ -45,9 +46,8 @@ impl Mounts {
         let file = number(directory, "file").await;
         let mut to_names = NamesClient::new(supernode.clone());
         let time = to_names.hello(hello()).await.unwrap().into_inner().names_time_millis;
-        let write = proto::objects::v1::Write { mount: Some(Default::default()), ..Default::default() };
-        let metadata = [write.to_metadata()].into();
-        let opening = names::OpenUploadRequest { metadata, ..open(time, "/owner/mounted", [0x51; 16]) };
+        let purpose = Some(Purpose::Mount(Default::default()).into());
+        let opening = names::OpenUploadRequest { purpose, ..open(time, "/owner/mounted", [0x51; 16]) };
         let upload = to_names.open_upload(owner.request(opening)).await.unwrap().into_inner().upload_id;
         let mut mounter = Caller::client(installation, "mounter", &[]);
         add_user(&mut to_names, admin, &mut mounter, "mounter").await;

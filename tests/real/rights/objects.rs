@@ -8,9 +8,9 @@ use proto::access::v1::access_client::AccessClient;
 use proto::error::RpcError;
 use proto::names::v1 as names;
 use proto::names::v1::names_client::NamesClient;
-use proto::objects::v1 as objects;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::objects_client::ObjectsClient;
+use proto::objects::{Purpose, v1 as objects};
 use proto::rights::Rights;
 use tonic::Status;
 use tonic::transport::Channel;
@@ -44,8 +44,8 @@ impl Objects {
     pub(super) async fn prepare(supernode: Channel, admin: &Caller, owner: &Caller, source: u64) -> Self {
         let mut to_names = NamesClient::new(supernode.clone());
         let time = to_names.hello(hello()).await.unwrap().into_inner().names_time_millis;
-        let metadata = [objects::Write { key: "new".into(), ..Default::default() }.to_metadata()].into();
-        let opening = names::OpenUploadRequest { metadata, ..open(time, "/owner/new", [4; 16]) };
+        let purpose = Some(Purpose::Object(objects::ObjectWrite { key: "new".into(), ..Default::default() }).into());
+        let opening = names::OpenUploadRequest { purpose, ..open(time, "/owner/new", [4; 16]) };
         let opened = eventually("the latest feature level", async || {
             to_names.clone().open_upload(owner.request(opening.clone())).await
         })

@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use client::upload::{Source, UploadOptions};
 use dbfs_tests::{Installation, Shape, write_generated};
 use proto::mounts::v1 as mounts;
-use proto::objects::{path_of_key, v1 as objects};
+use proto::objects::{Purpose, path_of_key, v1 as objects};
 use serde_json::Value;
 
 use super::stopped::{Files, StoppedInstallation, files_in};
@@ -88,9 +88,9 @@ fn write_objects(source: &Installation) {
                 tags: vec![objects::Pair::new("key", key)],
                 ..Default::default()
             });
-            let write = objects::Write { key: key.into(), attributes, ..Default::default() }.to_metadata();
-            let options =
-                UploadOptions { metadata: [write, ("mtime".into(), "1000.5".into())].into(), ..Default::default() };
+            let purpose = Purpose::Object(objects::ObjectWrite { key: key.into(), attributes, ..Default::default() });
+            let metadata = [("mtime".into(), "1000.5".into())].into();
+            let options = UploadOptions { metadata, purpose: Some(Box::new(purpose)), ..Default::default() };
             let content = Source::bytes(if key == "d/" { Vec::new() } else { key.into() });
             client.upload(content, &path_of_key("keys", key).unwrap(), options).await.unwrap();
         }

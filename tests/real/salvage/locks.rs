@@ -2,8 +2,8 @@
 
 use client::upload::{Source, UploadOptions};
 use dbfs_tests::{Installation, Shape};
-use proto::objects::path_of_key;
-use proto::objects::v1::{Attributes, GetObjectRequest, Retention, Write};
+use proto::objects::v1::{Attributes, GetObjectRequest, ObjectWrite, Retention};
+use proto::objects::{Purpose, path_of_key};
 
 use super::stopped::{StoppedInstallation, files_in};
 use crate::clients::connect;
@@ -16,8 +16,8 @@ const UNTIL_MILLIS: u64 = 3_786_912_000_000;
 /// Writes `content` to the key `file`, and returns the id of the version.
 fn put(installation: &Installation, bucket: &str, content: &str, attributes: Attributes) -> u64 {
     tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let write = Write { key: "file".into(), attributes: Some(attributes), ..Default::default() };
-        let options = UploadOptions { metadata: [write.to_metadata()].into(), ..Default::default() };
+        let object = ObjectWrite { key: "file".into(), attributes: Some(attributes), ..Default::default() };
+        let options = UploadOptions { purpose: Some(Box::new(Purpose::Object(object))), ..Default::default() };
         let path = path_of_key(bucket, "file").unwrap();
         let source = Source::bytes(content.as_bytes().to_vec());
         connect(installation).await.upload(source, &path, options).await.unwrap().version.get()

@@ -9,7 +9,7 @@ use dbfs_tests::{Installation, Ran, Shape, until};
 use proto::metadata::MODE;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{self as wire, Attributes, VersioningState};
-use proto::objects::{etag, path_of_key, version_id};
+use proto::objects::{Purpose, etag, path_of_key, version_id};
 use tokio::runtime::Runtime;
 
 use super::stopped::StoppedInstallation;
@@ -62,9 +62,9 @@ impl Store {
     fn put_with(&self, bucket: &str, key: &str, text: &str, attributes: Attributes) {
         let tags = vec![wire::Pair::new("length", text.len().to_string())];
         let attributes = Some(Attributes { tags, ..attributes });
-        let write = wire::Write { key: key.into(), attributes, ..Default::default() };
-        let metadata = [write.to_metadata(), ("colour".into(), text.chars().take(5).collect())].into();
-        let options = UploadOptions { metadata, ..Default::default() };
+        let purpose = Purpose::Object(wire::ObjectWrite { key: key.into(), attributes, ..Default::default() });
+        let metadata = [("colour".into(), text.chars().take(5).collect())].into();
+        let options = UploadOptions { metadata, purpose: Some(Box::new(purpose)), ..Default::default() };
         let path = path_of_key(bucket, key).unwrap();
         self.runtime.block_on(self.client.upload(Source::bytes(text.as_bytes().to_vec()), &path, options)).unwrap();
     }

@@ -89,6 +89,9 @@ fn compile(root: &Path) -> Result<BTreeMap<String, String>> {
         .bytes(".")
         // Few versions have an origin, but many values contain attributes.
         .boxed(".dbfs.objects.v1.Attributes.origin")
+        // A purpose is larger than the rest of its request, and a plain upload has none.
+        .boxed(".dbfs.names.v1.OpenUploadRequest.purpose")
+        .boxed(".dbfs.names.v1.FilePut.purpose")
         .out_dir(out.path())
         .compile_fds(descriptors)?;
     let mut code = read(out.path())?;

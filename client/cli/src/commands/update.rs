@@ -7,6 +7,7 @@ use common::ids::VersionId;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
 use proto::metadata::{LOST, MODIFIED_NANOS, PARTS, PATCH_DIGEST};
+use proto::objects::Purpose;
 use serde_json::json;
 
 use crate::commands::upload::receipt_lines;
@@ -70,12 +71,12 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
     let stdin = if is_stdin { args.stdin.peek(context).await? } else { Stdin::Unread(args.stdin) };
     let condition = stdin.condition(if_match.map_or(Condition::Present, Condition::Version), &to, Some(&current))?;
-    let mut metadata = updated_metadata(current.metadata.clone(), (!is_stdin).then_some(args.source.as_path()));
+    let metadata = updated_metadata(current.metadata.clone(), (!is_stdin).then_some(args.source.as_path()));
     if metadata.contains_key(MODIFIED_NANOS) {
         // A sync may trust the stored time.
         change_time::stat_and_settle(&context.seams.clock, &args.source).await;
     }
-    client::upload::base_metadata_on(&mut metadata, current.metadata);
+    let purpose = Box::new(Purpose::update_from(current.metadata));
     let job = Job { name: args.source.display().to_string(), size, work: () };
     let send = |(), progress: Progress| {
         let source = if is_stdin { stdin.source() } else { Source::file(&args.source) };
@@ -83,6 +84,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             progress,
             condition,
             metadata: metadata.clone(),
+            purpose: Some(purpose.clone()),
             shutdown: context.shutdown.clone(),
             ..UploadOptions::default()
         };

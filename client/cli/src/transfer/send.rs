@@ -12,7 +12,6 @@ use crate::transfer::upload_plan::Item;
 use client::pinned::PinnedPath;
 use client::upload::{OnInterrupt, ResumeState, Source, UploadDetails, UploadOptions, UploadReceipt};
 use client::{Client, Error};
-use proto::objects::WRITE_KEY;
 
 pub(crate) async fn send_one(
     client: &Client,
@@ -80,7 +79,7 @@ async fn resume(
     if state.condition != options.condition {
         return Ok(ResumeResult::Restart("its precondition has changed".to_owned()));
     }
-    if state.metadata.iter().ne(options.metadata.iter().filter(|(key, _)| *key != WRITE_KEY)) {
+    if state.metadata != options.metadata {
         return Ok(ResumeResult::Restart("its metadata has changed".to_owned()));
     }
     let kept = unfinished.save_periodically(&options.checkpoint);

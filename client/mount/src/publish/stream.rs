@@ -164,7 +164,7 @@ impl Publisher {
         // If the base is gone, the publication may still find a newer one.
         let mut options =
             draft_options(&content, self.uploader.kept_base(&content, &location).await.unwrap_or_default());
-        options.metadata = self.uploader.upload_metadata(target, &[]);
+        options.purpose = Some(self.uploader.purpose(target));
         let draft = self.servers.call(|| self.servers.client.open_draft(&location.path, options.clone())).await?;
         self.context.working_state()?.tree.file(id)?.stream.draft = Some(draft.clone());
         Ok(draft)

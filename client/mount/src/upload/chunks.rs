@@ -68,7 +68,8 @@ impl Uploader {
                     _ => {
                         let mut options = draft_options(&job.content, base.clone());
                         options.size = (!is_long_stream(job)).then_some(job.content.size);
-                        options.metadata = self.upload_metadata(Some(job.target.clone()), &job.metadata);
+                        options.metadata = job.metadata_map();
+                        options.purpose = Some(self.purpose(Some(job.target.clone())));
                         self.servers
                             .call(|| self.servers.client.open_draft(&job.location.path, options.clone()))
                             .await?

@@ -1,5 +1,6 @@
 //! The description of one publication of a file, and of its outcome.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -88,6 +89,10 @@ impl Job {
             true => wire::Growth::Appended,
             false => wire::Growth::None,
         });
+    }
+
+    pub(crate) fn metadata_map(&self) -> BTreeMap<String, String> {
+        self.metadata.iter().map(|pair| (pair.key.clone(), pair.value.clone())).collect()
     }
 
     pub(crate) fn time(&self) -> i64 {

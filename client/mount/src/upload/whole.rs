@@ -3,8 +3,6 @@
 //! Invariant (P4): an attempt is repeated only when the earlier one can no longer be published. A late publication
 //! could otherwise replace a newer version.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use client::upload::{Source, UploadOptions};
 use futures::future::BoxFuture;
@@ -12,7 +10,7 @@ use proto::BATCHED_FILE_BYTES_MAX;
 use proto::error::ErrorCode;
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
-use proto::objects::v1::Write;
+use proto::objects::Purpose;
 
 use super::Uploader;
 use super::job::{Job, Published};
@@ -90,7 +88,8 @@ impl Uploader {
 
     async fn upload_bytes(&self, job: &Job, bytes: Bytes) -> Result<SmallVersion> {
         let options = UploadOptions {
-            metadata: self.upload_metadata(Some(job.target.clone()), &job.metadata),
+            metadata: job.metadata_map(),
+            purpose: Some(self.purpose(Some(job.target.clone()))),
             ..UploadOptions::default()
         };
         let upload =
@@ -121,15 +120,9 @@ impl Uploader {
         }
     }
 
-    /// The metadata with which an upload is opened. `SetTarget` can replace both arguments later.
-    pub(crate) fn upload_metadata(
-        &self,
-        target: Option<wire::Target>,
-        pairs: &[wire::Pair],
-    ) -> BTreeMap<String, String> {
-        let mount = self.servers.describe_write(target);
-        let pairs = pairs.iter().map(|pair| (pair.key.clone(), pair.value.clone()));
-        pairs.chain([Write { mount: Some(mount), ..Write::default() }.to_metadata()]).collect()
+    /// The purpose with which an upload is opened. `SetTarget` can replace the target and the metadata later.
+    pub(crate) fn purpose(&self, target: Option<wire::Target>) -> Box<Purpose> {
+        Box::new(Purpose::Mount(self.servers.describe_write(target)))
     }
 
     /// The inode number of the conflict copy, if the published version became one.

@@ -9,7 +9,8 @@ use common::path::RemotePath;
 use futures::{StreamExt, TryStreamExt, stream};
 use proto::error::{ErrorCode, RpcError};
 use proto::mounts::v1::AppendedBlob;
-use proto::objects::v1::Write;
+use proto::objects::Purpose;
+use proto::objects::v1::Unit;
 
 use super::batches::Batch;
 use super::by_upload::{PUBLISH_TRIES_MAX, chunks_at_once};
@@ -27,8 +28,8 @@ pub(super) async fn upload_blob(
     batch: &Batch,
     progress: &Progress,
 ) -> Result<AppendedBlob, Error> {
-    let metadata = BTreeMap::from([Write { for_append: true, ..Write::default() }.to_metadata()]);
-    let options = DraftOptions { size: Some(batch.length()), metadata, ..DraftOptions::default() };
+    let purpose = Some(Box::new(Purpose::Blob(Unit {})));
+    let options = DraftOptions { size: Some(batch.length()), purpose, ..DraftOptions::default() };
     let draft = &Draft::open(router, path, options).await?;
     let store = |index: u32| async move {
         let extent = Extent::clamped(u64::from(index) * draft.chunk_bytes(), draft.chunk_bytes(), batch.length());

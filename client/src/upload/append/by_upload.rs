@@ -8,7 +8,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use proto::metadata::MODIFIED_NANOS;
 use proto::mounts::v1::{MountWrite, Target};
 use proto::names::v1::UploadState;
-use proto::objects::v1::Write;
+use proto::objects::Purpose;
 
 use super::batches::Batch;
 use super::destination::Destination;
@@ -57,12 +57,11 @@ impl<'a> AppendUpload<'a> {
         let (file, base) = file.open(router).await?;
         let if_digest = base.entry().digest().map(|digest| digest.bytes().to_vec().into()).unwrap_or_default();
         let target = Some(Target { if_digest, ..file.target(batch.growth(), time_nanos) });
-        let write =
-            Write { mount: Some(MountWrite { target, in_place: true, ..MountWrite::default() }), ..Write::default() };
-        let metadata = BTreeMap::from([(MODIFIED_NANOS.to_owned(), time_nanos.to_string()), write.to_metadata()]);
+        let purpose = Some(Box::new(Purpose::Mount(MountWrite { target, in_place: true, ..MountWrite::default() })));
+        let metadata = BTreeMap::from([(MODIFIED_NANOS.to_owned(), time_nanos.to_string())]);
         let start = base.entry().size().get();
         let size = start + batch.length();
-        let options = DraftOptions { size: Some(size), base: Some(base.clone()), metadata, size_min: 0 };
+        let options = DraftOptions { size: Some(size), base: Some(base.clone()), metadata, purpose, size_min: 0 };
         let draft = Draft::open(router, &file.entry.path, options).await?;
         let needed =
             (start / draft.chunk_bytes()..size.div_ceil(draft.chunk_bytes())).map(|index| index as u32).collect();

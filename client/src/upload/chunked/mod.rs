@@ -54,6 +54,9 @@ impl ChunkedUpload {
         options: ChunkedOptions,
     ) -> BoxFuture<'a, Result<Self, Error>> {
         Box::pin(async move {
+            if options.resumable && options.purpose.is_some() {
+                return Err(Error::Invalid("an upload with a purpose cannot be resumable".to_owned()));
+            }
             let header = Header { key: new_key(router).await?, path: path.to_string(), options };
             let (session, _) = header.open(router).await?;
             let upload = Self { session, header, offset: 0, chunks: StoredChunks::default() };

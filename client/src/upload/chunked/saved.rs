@@ -9,6 +9,7 @@ use prost::Message;
 use proto::bulk::receipt::Receipt;
 use proto::error::ErrorCode;
 use proto::files::v1::ChunkReceipt;
+use proto::objects::Purpose;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
@@ -30,6 +31,9 @@ pub struct ChunkedOptions {
     pub condition: Condition,
     /// Metadata stored with the version.
     pub metadata: BTreeMap<String, String>,
+    /// `None` for a plain file. It is not saved, so a resumable upload cannot have one.
+    #[serde(skip)]
+    pub purpose: Option<Box<Purpose>>,
     /// Whether to save the progress at the supernodes.
     pub resumable: bool,
     /// Text for the process that continues the upload.
@@ -44,6 +48,7 @@ impl ChunkedOptions {
             chunk_bytes_max,
             condition: Condition::Any,
             metadata: BTreeMap::new(),
+            purpose: None,
             resumable: false,
             label: String::new(),
         }
@@ -71,6 +76,7 @@ impl Header {
         UploadOptions {
             condition: self.options.condition,
             metadata: self.options.metadata.clone(),
+            purpose: self.options.purpose.clone(),
             ..UploadOptions::default()
         }
     }

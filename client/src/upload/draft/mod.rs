@@ -16,6 +16,7 @@ use common::task;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use proto::error::{ErrorCode, RpcError};
+use proto::objects::Purpose;
 use proto::{ASKED_CHUNK_BYTES_MIN, CHUNKS_PER_VERSION_MAX, chunk_size};
 use tokio::runtime::Handle;
 
@@ -42,6 +43,8 @@ pub struct DraftOptions {
     pub base: Option<Reader>,
     /// Metadata stored with the version.
     pub metadata: BTreeMap<String, String>,
+    /// `None` for a plain file.
+    pub purpose: Option<Box<Purpose>>,
     /// The size that the file has already reached. Matters only if `size` is unknown.
     pub size_min: u64,
 }
@@ -93,7 +96,7 @@ impl Draft {
         options: DraftOptions,
     ) -> BoxFuture<'a, Result<Self, Error>> {
         Box::pin(async move {
-            let DraftOptions { size, base, metadata, size_min } = options;
+            let DraftOptions { size, base, metadata, purpose, size_min } = options;
             let base = match &base {
                 Some(reader) => BaseVersion::of_reader(reader).await,
                 None => None,
@@ -112,7 +115,8 @@ impl Draft {
                 chunk_bytes_max: chunk_bytes.map(|bytes| bytes.max(ASKED_CHUNK_BYTES_MIN)),
                 cluster: base.as_ref().map(|base| base.cluster),
             };
-            let (key, options) = (new_key(router).await?, UploadOptions { metadata, ..UploadOptions::default() });
+            let key = new_key(router).await?;
+            let options = UploadOptions { metadata, purpose, ..UploadOptions::default() };
             match session::open(router, key, path, hints, &options).await? {
                 OpenOutcome::InCluster(session, UploadOutcome::Open) => Ok(Self::new(session, key, size, base)),
                 _ => Err(Error::protocol("an upload that has ended under a new key")),

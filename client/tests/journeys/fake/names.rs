@@ -223,6 +223,7 @@ impl Names for Supernode {
                     path: asked.path,
                     condition: asked.condition.unwrap_or_default(),
                     metadata: asked.metadata,
+                    purpose: asked.purpose,
                     state: UploadState::Open,
                     refused: Default::default(),
                     repeatable: asked.repeatable,

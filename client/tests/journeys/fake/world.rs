@@ -164,6 +164,7 @@ pub(crate) struct Upload {
     pub(crate) path: String,
     pub(crate) condition: names::Condition,
     pub(crate) metadata: HashMap<String, String>,
+    pub(crate) purpose: Option<Box<proto::objects::v1::UploadPurpose>>,
     pub(crate) state: names::UploadState,
     pub(crate) refused: (String, String),
     /// Whether the client can send everything again.
@@ -413,6 +414,7 @@ impl State {
             path: file.path,
             condition: names::Condition::default(),
             metadata: file.metadata,
+            purpose: file.purpose,
             state: names::UploadState::Open,
             refused: Default::default(),
             repeatable: false,

@@ -21,10 +21,10 @@ use proto::metadata::MODIFIED_NANOS;
 use proto::mounts::v1 as mounts;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{
-    self as wire, Attributes, ByPath, Change, CompleteMultipart, Description, Digests, GetObjectRequest,
-    ListObjectsRequest, Object, Pair, Retention, SetRetention, Write,
+    self as wire, Attributes, Change, CompleteMultipart, Description, Digests, GetObjectRequest, ListObjectsRequest,
+    Object, ObjectWrite, Pair, PartWrite, Retention, SetRetention,
 };
-use proto::objects::{KEY_BYTES_MAX, key_of_path, path_of_key};
+use proto::objects::{KEY_BYTES_MAX, Purpose, key_of_path, path_of_key};
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -298,7 +298,7 @@ impl Installation {
             let prefix = if proto::metadata::is_allowed(key, value) { "" } else { "salvaged." };
             (format!("{prefix}{key}"), value.clone())
         };
-        let mut metadata = Self::decline_inheritance(entry.metadata.iter().map(rename).collect());
+        let metadata = Self::decline_inheritance(entry.metadata.iter().map(rename).collect());
         let Attributes { digests, headers, tags, parts, .. } = entry.attributes.clone();
         let mut attributes = Attributes { headers, tags, ..attributes };
         if parts > 0 && !content.has_patches() && key.name.len() <= KEY_BYTES_MAX {
@@ -307,16 +307,13 @@ impl Installation {
             return self.write_parts(key, description, digests, condition, content);
         }
         attributes.digests = digests.filter(|_| parts == 0);
-        let is_plain = attributes == Attributes::default();
-        let write = Write { attributes: Some(attributes), ..Write::default() };
         let Some(path) = by_path else {
-            metadata.extend([Write { key: key.name.clone(), ..write }.to_metadata()]);
-            return self.upload(&path_of_key(&key.bucket, &key.name)?, metadata, condition, content);
+            let object = ObjectWrite { key: key.name.clone(), attributes: Some(attributes), ..ObjectWrite::default() };
+            let path = path_of_key(&key.bucket, &key.name)?;
+            return self.upload(&path, Some(Purpose::Object(object)), metadata, condition, content);
         };
-        if !is_plain {
-            metadata.extend([Write { by_path: Some(ByPath::default()), ..write }.to_metadata()]);
-        }
-        self.upload(path, metadata, condition, content)
+        let purpose = (attributes != Attributes::default()).then_some(Purpose::File(attributes));
+        self.upload(path, purpose, metadata, condition, content)
     }
 
     /// Locks `version` of `key`, or else its current version. Never weakens a lock that it already has.
@@ -352,9 +349,8 @@ impl Installation {
         let create = if is_import { Action::ImportMultipart } else { Action::CreateMultipart };
         let multipart_id = self.change(key, None, create(description))?;
         let put = |(part_number, part): (u32, FileContent)| {
-            let write =
-                Write { key: key.name.clone(), multipart_id: Some(multipart_id), part_number, ..Write::default() };
-            self.upload(&path, [write.to_metadata()].into(), Condition::default(), &part)
+            let purpose = Purpose::Part(PartWrite { key: key.name.clone(), multipart_id, part_number, digests: None });
+            self.upload(&path, Some(purpose), BTreeMap::new(), Condition::default(), &part)
         };
         let completed = (1..).zip(content.parts()).map(put).collect::<Result<_, _>>().and_then(|parts| {
             let change = key.change(Action::CompleteMultipart(CompleteMultipart { multipart_id, parts, digests }));
@@ -371,12 +367,14 @@ impl Installation {
     fn upload(
         &self,
         path: &RemotePath,
+        purpose: Option<Purpose>,
         metadata: BTreeMap<String, String>,
         condition: Condition,
         content: &FileContent,
     ) -> Result<u64, Failure> {
         let (size, mut reader, shutdown) = (content.size(), content.open(&self.shutdown)?, self.shutdown.clone());
-        let options = UploadOptions { condition, metadata, shutdown, ..UploadOptions::default() };
+        let purpose = purpose.map(Box::new);
+        let options = UploadOptions { condition, metadata, purpose, shutdown, ..UploadOptions::default() };
         let failure = Arc::new(OnceLock::new());
         let (source, _permit) = if size <= BUFFERED_BYTES_MAX {
             let blocks: Vec<_> = std::iter::from_fn(|| reader.read().transpose()).collect::<Result<_, _>>()?;

@@ -7,9 +7,9 @@ use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::upload::{Condition, UploadOptions};
-use proto::objects::path_of_key;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{BucketSettings, Change, Description, Digests, SetDigests, VersioningState, Write};
+use proto::objects::v1::{BucketSettings, Change, Description, Digests, ObjectWrite, SetDigests, VersioningState};
+use proto::objects::{Purpose, path_of_key};
 
 use super::{conditions, description, set_header};
 use crate::memory::Reservation;
@@ -171,40 +171,38 @@ pub(super) async fn publish(
     let (encrypted, versioned) =
         (attributes.as_ref().is_some_and(|it| it.encrypted), versioning == VersioningState::Enabled);
     let metadata = metadata.into_iter().map(|pair| (pair.name, pair.value)).collect();
-    let write = Write {
+    let purpose = Box::new(Purpose::Object(ObjectWrite {
         key: call.key(),
         attributes,
         assumes_versioning: is_assumed.then_some(versioned),
         from_form: recorded_as == Some(Operation::PostObject),
         from_copy: recorded_as == Some(Operation::CopyObject),
-        ..Write::default()
-    };
-    let (version, digests) = Box::pin(store(call, write, metadata, condition, content)).await?;
+    }));
+    let (version, digests) = Box::pin(store(call, purpose, metadata, condition, content)).await?;
     Ok(StoredObject { digests, version_id: versioned.then(|| version.to_string()), encrypted })
 }
 
-/// Returns the new version and its digests.
+/// Stores an object or a part at the request's key. Returns the new version and its digests.
 pub(in crate::s3) async fn store(
     call: &Call,
-    mut write: Write,
-    mut metadata: BTreeMap<String, String>,
+    mut purpose: Box<Purpose>,
+    metadata: BTreeMap<String, String>,
     condition: Condition,
     content: Content,
 ) -> Result<(u64, Digests)> {
     let caller = &call.caller;
-    let path = path_of_key(&call.address.bucket, &write.key).map_err(Problem::from)?;
+    let path = path_of_key(&call.address.bucket, &call.key()).map_err(Problem::from)?;
     let (body, verdict) = match content {
         Content::Streamed(body, verdict) => (*body, verdict),
         Content::Whole(WholeContent { bytes, digests, _memory }) => {
-            write.attributes.get_or_insert_default().digests = Some(digests.clone());
-            metadata.extend([write.to_metadata()]);
-            let options = UploadOptions { condition, metadata, ..UploadOptions::default() };
+            purpose.set_digests(digests.clone());
+            let options = UploadOptions { condition, metadata, purpose: Some(purpose), ..UploadOptions::default() };
             let receipt = caller.objects().put(bytes, &path, options).await.map_err(upload_error)?;
             return Ok((receipt.version.get(), digests));
         }
     };
-    metadata.extend([write.to_metadata()]);
-    let options = upload::options(caller, body.length, condition, metadata)?;
+    let mut options = upload::options(caller, body.length, condition, metadata)?;
+    options.purpose = Some(purpose);
     let mut upload = caller.open_chunked_upload(&path, options).await.map_err(upload_error)?;
     let guard = AbortGuard::new(caller, upload.id());
     call.early_headers.set_version(upload.id().version());

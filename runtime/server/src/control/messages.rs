@@ -44,8 +44,9 @@ const KV_EXECUTE: &str = "/dbfs.kv.v1.Kv/Execute";
 const CHANGE_OBJECTS: &str = "/dbfs.objects.v1.Objects/ChangeObjects";
 /// The request that carries the small files of a mount.
 const CHANGE_FILES: &str = "/dbfs.mounts.v1.Mounts/ChangeFiles";
-/// The limit on a request's decoded size, as a multiple of the limit on its encoded size.
-const DECODED_MAX: usize = 4;
+/// The limit on a request's decoded size, as a multiple of the limit on its encoded size. It has room for an update
+/// that has the most metadata entries possible, and has seen as many.
+const DECODED_MAX: usize = 5;
 /// Memory overhead of a request, excluding its message.
 const CALL_BYTES: u64 = 8 << 10;
 /// Receiving a request may take this long, plus the time that its bytes need at [`BYTES_PER_SECOND_MIN`].

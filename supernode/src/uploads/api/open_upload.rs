@@ -7,10 +7,13 @@
 
 use std::sync::Arc;
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use common::error::Kind;
 use common::ids::{ClusterGeneration, ClusterId, Epoch, IdempotencyKey, UploadId, UserId};
 use common::lifecycle::Session;
 use common::path::RemotePath;
+use prost::Message;
 use proto::ASKED_CHUNK_BYTES_MIN;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
@@ -226,7 +229,7 @@ pub(super) fn build_open_command(
         if_version: condition.if_version,
         if_present: condition.if_present,
     });
-    let write = request.metadata.remove(WRITE_KEY).map(|text| build_write(context, &text)).transpose()?;
+    let write = take_write(&mut request)?.map(|write| check_write(context, write)).transpose()?;
     // A client that preserves the metadata of a lost or patched file sends these keys back.
     request.metadata.remove(proto::metadata::LOST);
     request.metadata.remove(proto::metadata::PATCH_DIGEST);
@@ -252,9 +255,24 @@ pub(super) fn build_open_command(
     Ok(log::OpenUpload { command_digest, write: update.or(upload.write), ..upload })
 }
 
-fn build_write(context: &Context, text: &str) -> Result<Write, RpcError> {
-    let malformed = || Refusal::invalid(ErrorCode::Metadata, format!("the value of {WRITE_KEY} is malformed"));
-    let write = Write::from_metadata(text).ok_or_else(malformed)?;
+/// Removes the purpose from `request`, and returns it as the log stores it.
+fn take_write(request: &mut wire::OpenUploadRequest) -> Result<Option<Write>, Refusal> {
+    let Some(given) = request.purpose.take() else {
+        return request.metadata.remove(WRITE_KEY).map(|text| parse_write_entry(&text)).transpose();
+    };
+    let unknown = || Refusal::invalid(ErrorCode::Invalid, "the purpose of the upload is unknown");
+    Ok(Some(given.purpose.ok_or_else(unknown)?.into()))
+}
+
+/// Parses the purpose from a client of the previous release, or from one that has last seen `PREVIOUS_LEVEL`. The
+/// former puts a prefix before an import.
+fn parse_write_entry(text: &str) -> Result<Write, Refusal> {
+    let bytes = BASE64_STANDARD.decode(text.strip_prefix("import:").unwrap_or(text)).ok();
+    let write = bytes.and_then(|bytes| Write::decode(bytes.as_slice()).ok());
+    write.ok_or_else(|| Refusal::invalid(ErrorCode::Metadata, format!("the value of {WRITE_KEY} is malformed")))
+}
+
+fn check_write(context: &Context, write: Write) -> Result<Write, RpcError> {
     context.require_leader()?;
     if write.for_append {
         if context.patch_bytes_max() == 0 {

@@ -68,6 +68,7 @@ async fn put(
         size_hint: Some(size.get()),
         condition: file.condition,
         metadata: file.metadata,
+        purpose: file.purpose,
         repeatable: true,
         ..wire::OpenUploadRequest::default()
     };

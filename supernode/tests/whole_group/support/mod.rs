@@ -296,6 +296,7 @@ impl Client {
             path: opening.path,
             condition: None,
             metadata: opening.metadata,
+            purpose: None,
             content: content.to_vec().into(),
             digest: blake3::hash(content).as_bytes().to_vec().into(),
         }

@@ -9,6 +9,7 @@ use common::ids::VersionId;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
 use proto::metadata::with_executable;
+use proto::objects::Purpose;
 
 use super::compare::{Comparison, record_of};
 use super::fingerprints::{Fingerprints, Record};
@@ -105,7 +106,7 @@ impl Executor<'_> {
             if let Some(seen) = replaced.map(|entry| entry.metadata) {
                 options.metadata.extend(attributes::kept_permissions(&seen, &options.metadata));
                 options.metadata = attributes::user_entries(seen.clone()).chain(options.metadata).collect();
-                client::upload::base_metadata_on(&mut options.metadata, seen);
+                options.purpose = Some(Box::new(Purpose::update_from(seen)));
             }
             if let Some(found) = &step.difference.local {
                 is_settled = self.fingerprints.settle(local, found).await;
