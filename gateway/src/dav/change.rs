@@ -61,10 +61,7 @@ pub(super) async fn put(target: &Target, mut body: RequestBody) -> Result<Respon
     kept.extend(time.into_iter().flat_map(metadata::time_entries));
     let condition = target.condition().await?;
     let storing = upload::put_with_metadata(caller, path, condition, &request.headers, kept, purpose, body);
-    let stored = match storing.boxed().await {
-        Ok(receipt) => Ok(receipt),
-        Err(problem) => Err(map_missing_parent(conditions::map_upload_error(caller, path, problem).boxed().await)),
-    };
+    let stored = storing.boxed().await.map_err(conditions::map_precondition_error).map_err(map_missing_parent);
     if let Some(entry) = entry
         && stored.as_ref().is_err_and(|problem| problem.status != StatusCode::PRECONDITION_FAILED)
     {

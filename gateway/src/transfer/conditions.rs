@@ -141,18 +141,6 @@ pub(crate) async fn for_write(caller: &Caller, path: &RemotePath, headers: &Head
     }
 }
 
-/// Like [`map_precondition_error`], for an upload to `path`. A failed `If-None-Match` tells a writer that its content
-/// is stored already, so a lost file gets another error (P14).
-pub(crate) async fn map_upload_error(caller: &Caller, path: &RemotePath, problem: Problem) -> Problem {
-    if problem.code == ErrorCode::Exists
-        && let Ok(entry) = caller.stat(path).await
-        && let Err(error) = entry.require_content()
-    {
-        return error.into();
-    }
-    map_precondition_error(problem)
-}
-
 /// Sets status 412 if a failed precondition caused the refusal.
 pub(crate) fn map_precondition_error(problem: Problem) -> Problem {
     match problem.code {

@@ -80,10 +80,8 @@ async fn put_file(
     }
     let path = location.parse()?;
     let condition = conditions::for_write(&caller, &path, &headers).await?;
-    match upload::put(&caller, &path, condition, &headers, body).await {
-        Ok(receipt) => Ok(upload::created_response(path.to_string(), &receipt)),
-        Err(problem) => Err(conditions::map_upload_error(&caller, &path, problem).await),
-    }
+    let stored = upload::put(&caller, &path, condition, &headers, body).await;
+    Ok(upload::created_response(path.to_string(), &stored.map_err(conditions::map_precondition_error)?))
 }
 
 /// Downloads a file.

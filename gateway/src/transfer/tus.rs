@@ -18,7 +18,7 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use client::upload::{ChunkedUpload, RESUMABLE_CHUNKS_MAX};
+use client::upload::RESUMABLE_CHUNKS_MAX;
 use common::ids::UploadId;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
@@ -120,13 +120,10 @@ async fn create_upload(caller: Caller, headers: HeaderMap) -> Result<Response, P
     let mut options = upload::options(&caller, Some(size), condition, media_type::metadata(field("filetype")))?;
     (options.resumable, options.label) = (true, text.to_owned());
     options.chunk_bytes_max = options.chunk_bytes_max.min(chunk_bytes(size));
-    let upload = match caller.open_chunked_upload(&path, options).await {
-        Ok(upload) => upload,
-        Err(error) => return Err(conditions::map_upload_error(&caller, &path, error.into()).await),
-    };
+    let upload = caller.open_chunked_upload(&path, options).await.map_err(upload_problem)?;
     let location = format!("/api/v1/uploads/{}", upload.id().get());
     if size == 0 {
-        finish(&caller, upload).await?;
+        upload.finish().await.map_err(upload_problem)?;
     }
     Ok((StatusCode::CREATED, [("location", &*location), ("upload-offset", "0")]).into_response())
 }
@@ -175,7 +172,7 @@ async fn append_to_upload(
     }
     let offset = upload.offset();
     if offset == upload.size_max() && offset > claimed {
-        finish(&caller, upload).await?;
+        upload.finish().await.map_err(upload_problem)?;
     }
     Ok((StatusCode::NO_CONTENT, [("upload-offset", offset)]).into_response())
 }
@@ -195,12 +192,8 @@ fn chunk_bytes(size: u64) -> u64 {
     (size / 256).clamp(1 << 20, 4 << 20).max(size.div_ceil(RESUMABLE_CHUNKS_MAX.into())).next_power_of_two()
 }
 
-async fn finish(caller: &Caller, upload: ChunkedUpload) -> Result<(), Problem> {
-    let path = upload.path().clone();
-    match upload.finish().await {
-        Ok(_) => Ok(()),
-        Err(error) => Err(conditions::map_upload_error(caller, &path, error.into()).await),
-    }
+fn upload_problem(error: client::Error) -> Problem {
+    conditions::map_precondition_error(error.into())
 }
 
 fn numeric_header(headers: &HeaderMap, name: &str) -> Result<u64, Problem> {

@@ -58,7 +58,10 @@ impl ChunkedUpload {
                 return Err(Error::Invalid("an upload with a purpose cannot be resumable".to_owned()));
             }
             let header = Header { key: new_key(router).await?, path: path.to_string(), options };
-            let (session, _) = header.open(router).await?;
+            let session = match header.open(router).await {
+                Ok((session, _)) => session,
+                Err(error) => return Err(header.options.condition.explain_failure(router, path, error).await),
+            };
             let upload = Self { session, header, offset: 0, chunks: StoredChunks::default() };
             if let Err(error) = upload.begin().await {
                 failed_upload::abort(router, upload.id()).await.ok();
@@ -158,33 +161,41 @@ impl ChunkedUpload {
     /// [`crate::Client::continue_chunked_upload`] to learn its state.
     pub fn finish(mut self) -> BoxFuture<'static, Result<UploadReceipt, Error>> {
         Box::pin(async move {
-            let ChunkedOptions { resumable, size, .. } = self.header.options;
-            if resumable {
-                self.load_chunks(0).await?;
-            }
-            let content = self.chunks.content().filter(|content| content.size == size.unwrap_or(self.offset));
-            let content = content.ok_or_else(|| {
-                refusal(Kind::Conflict, ErrorCode::UploadOffset, "the upload is incomplete or has ended")
-            })?;
-            let (sending, session) =
-                (self.start_sender(Some(content.size), (0..content.chunks).collect()), &self.session);
-            match resend::seal_until_done(&sending, &mut self.chunks, content, None).await {
-                Ok(publication) => {
-                    if resumable {
-                        // Another process may have sealed other content first.
-                        failed_upload::check_published(session, content).await?;
-                    }
-                    Ok(session.receipt(content, &self.chunks, publication))
-                }
-                Err(error) if resumable => Err(error),
+            match self.publish().await {
                 Err(error) => {
-                    let (key, options) = (self.header.key, &self.header.upload_options());
-                    FailedUpload { session, key, options, source: None, sealed: Some(content) }
-                        .abort_or_recover(error)
-                        .await
+                    Err(self.header.options.condition.explain_failure(&self.session.router, self.path(), error).await)
                 }
+                published => published,
             }
         })
+    }
+
+    async fn publish(&mut self) -> Result<UploadReceipt, Error> {
+        let ChunkedOptions { resumable, size, .. } = self.header.options;
+        if resumable {
+            self.load_chunks(0).await?;
+        }
+        let content = self.chunks.content().filter(|content| content.size == size.unwrap_or(self.offset));
+        let content = content
+            .ok_or_else(|| refusal(Kind::Conflict, ErrorCode::UploadOffset, "the upload is incomplete or has ended"))?;
+        let sending = self.start_sender(Some(content.size), (0..content.chunks).collect());
+        let session = &self.session;
+        match resend::seal_until_done(&sending, &mut self.chunks, content, None).await {
+            Ok(publication) => {
+                if resumable {
+                    // Another process may have sealed other content first.
+                    failed_upload::check_published(session, content).await?;
+                }
+                Ok(session.receipt(content, &self.chunks, publication))
+            }
+            Err(error) if resumable => Err(error),
+            Err(error) => {
+                let (key, options) = (self.header.key, &self.header.upload_options());
+                FailedUpload { session, key, options, source: None, sealed: Some(content) }
+                    .abort_or_recover(error)
+                    .await
+            }
+        }
     }
 
     async fn begin(&self) -> Result<(), Error> {
