@@ -10,15 +10,14 @@ use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 
 use super::lookup::check_name;
+use super::name_change::{NameChange, Route};
 use crate::attributes::{Attributes, Kind, LINK_BYTES_MAX, NewEntry, Owner};
-use crate::delegation::request::Intent;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::save::Occasion;
 use crate::state::State;
 use crate::state::handles::{CreatedFile, OpenFile, OpenMode};
 use crate::state::node::{Entry, EntryName, Link, Location, Node, NodeId};
-use crate::state::policy::Policy;
 use crate::state::queue::ENTRIES_PER_CHANGE;
 use crate::state::unsent::Subject;
 
@@ -99,17 +98,14 @@ impl Filesystem {
             return Err(Error::new(Errno::NAMETOOLONG, "the link's target is too long"));
         }
         drop(self.context.state_to_change(parent)?);
-        self.delegator.note_call(parent, Intent::Create).await;
-        self.names.check_cached_path(parent).await?;
-        self.check_locks(parent, name).await?;
-        let may_wait = |policy: Policy| {
-            policy.queues_changes() || (policy.defers_creation() && opened.is_some_and(Opening::allows_deferral))
-        };
+        let entry = &EntryName::new(parent, name);
+        let change = NameChange::Create { entry, may_defer: opened.is_some_and(Opening::allows_deferral) };
+        let admission = self.begin_name_change(change).await?;
         let delegation = self.context.state().tree.delegation_of(parent);
-        let is_checked = may_wait(self.context.policy(parent));
+        let is_checked = admission.route == Route::Queued;
         let _announced;
         if is_checked {
-            _announced = self.publisher.wait_for_room_in_queue(Subject::Entry(EntryName::new(parent, name))).await?;
+            _announced = self.publisher.wait_for_room_in_queue(Subject::Entry(entry.clone())).await?;
             if self.names.find(parent, name).await?.is_some() {
                 return Err(Error::EXISTS);
             }
@@ -119,7 +115,7 @@ impl Filesystem {
             let (node, location) = self.new_node(state, parent, name, new)?;
             let is_unused =
                 is_checked && node.delegation == delegation && self.context.is_policy_confirmed(state, parent);
-            if is_unused && may_wait(state.tree.policy(parent)) && state.queue.has_spare_entries() {
+            if is_unused && change.route(state) == Route::Queued && state.queue.has_spare_entries() {
                 make_directory(&node, &location.place).into_iter().for_each(|change| state.queue.add_change(change));
                 let entry = self.add_node(state, node, parent, name)?;
                 match opened {
@@ -141,7 +137,7 @@ impl Filesystem {
                 None => self.publisher.store_new_file(&mut node, location).await,
             }
         };
-        self.context.change_names(&[&EntryName::new(parent, name)], store).await?;
+        self.context.change_names(&[entry], store).await?;
         self.add_node(&mut *self.context.working_state()?, node, parent, name)
     }
 

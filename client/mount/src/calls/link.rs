@@ -5,9 +5,8 @@
 use proto::mounts::LINKS_MAX;
 
 use super::lookup::check_name;
+use super::name_change::{ChangedNodes, NameChange, Route};
 use crate::attributes::Kind;
-use crate::context::changes::PreparedChange;
-use crate::delegation::request::Intent;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::links::link_action;
@@ -15,8 +14,6 @@ use crate::publish::save::Occasion;
 use crate::state::State;
 use crate::state::node::{Entry, EntryName, Link, NodeId};
 use crate::state::queue::ENTRIES_PER_CHANGE;
-use crate::state::tree::Tree;
-use crate::state::unsent::Subject;
 use crate::state::write_state::WriteState;
 
 impl Filesystem {
@@ -24,19 +21,15 @@ impl Filesystem {
     pub async fn link(&self, id: NodeId, to: &EntryName) -> Result<Entry> {
         check_name(&to.name)?;
         self.check_link(id, to)?;
-        self.delegator.note_call(to.parent, Intent::Change).await;
-        self.names.check_cached_path(to.parent).await?;
-        self.check_locks(to.parent, &to.name).await?;
-        // Even a link that is sent at once gives the queued changes of other calls a new path.
-        let _entry = self.context.announce(Subject::Entry(to.clone())).await?;
-        let _node = self.context.announce(Subject::Node(id)).await?;
-        if self.context.common_policy(id, [to.parent]).queues_changes() {
+        let change = NameChange::Link { id, to };
+        let admission = self.begin_name_change(change).await?;
+        if admission.route == Route::Queued {
             self.publisher.save(id, Occasion::Close).await?;
             if self.names.find(to.parent, &to.name).await?.is_some() {
                 return Err(Error::EXISTS);
             }
             let state = &mut *self.context.writable_state()?;
-            if may_queue_link(state, id, to.parent)? {
+            if may_queue_link(state, id)? && change.route(state) == Route::Queued {
                 return self.queue_link(state, id, to);
             }
         }
@@ -44,22 +37,15 @@ impl Filesystem {
         self.publisher.save(id, Occasion::Sync).await?;
         self.publisher.store_creation_at(to.parent, &to.name).await?;
         self.context.drain().await?;
-        let _leaving = self.delegator.leave_delegation(id, &[to.parent], Tree::cover_partly).await?;
-        let _turn = self.context.take_turn(Some(id)).await;
-        let change = {
-            let state = &mut *self.context.writable_state()?;
-            let action = link_action(state, id, to)?;
-            let changes = [id, to.parent].map(|id| self.context.begin_change(state, id)).into();
-            PreparedChange { time: self.context.next_time(), action, _in_flight: changes }
-        };
-        let outcome = self.context.change_names(&[to], self.send_change(change.time, change.action)).await;
+        let nodes = ChangedNodes { gains_name: Some(id), loses_name: None };
+        let sent = self.send_name_change(change, nodes, |state| link_action(state, id, to)).await?;
         let state = &mut *self.context.working_state()?;
-        let outcome = outcome.map_err(|error| match error.errno {
+        let outcome = sent.outcome.map_err(|error| match error.errno {
             Errno::NOENT => self.names.refuse_node_as_stale(state, id, error),
             _ => error,
         })?;
         state.tree.node(id)?.set_other_names(outcome.other_names);
-        let entry = self.add_link(state, id, to, change.time)?;
+        let entry = self.add_link(state, id, to, sent.time)?;
         state.tree.node(id)?.record_link(to, outcome.version);
         state.queue.charge_space(entry.attributes.size, ENTRIES_PER_CHANGE);
         Ok(entry)
@@ -112,12 +98,11 @@ impl Filesystem {
 }
 
 /// Whether the mount knows of no reason for the supernodes to refuse a link to the file.
-fn may_queue_link(state: &mut State, id: NodeId, parent: NodeId) -> Result<bool> {
+fn may_queue_link(state: &mut State, id: NodeId) -> Result<bool> {
     let room = state.queue.room_in_quota();
-    let may_queue = state.tree.common_policy(id, [parent]).queues_changes() && state.queue.has_spare_entries();
     let node = state.tree.node(id)?;
     let may_have_name = node.link == Link::Linked && node.name_count() < LINKS_MAX;
     let file = node.file()?;
     let is_settled = matches!(file.state(), WriteState::Clean | WriteState::Submitted);
-    Ok(may_queue && may_have_name && is_settled && file.content().size <= room)
+    Ok(may_have_name && is_settled && file.content().size <= room && state.queue.has_spare_entries())
 }

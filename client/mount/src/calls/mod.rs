@@ -3,6 +3,7 @@
 //! A call that returns a node adds a reference to it, which the caller gives back with `forget`.
 
 mod lookup;
+mod name_change;
 
 mod acls;
 mod create;

@@ -3,9 +3,8 @@
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 
+use super::name_change::{ChangedNodes, NameChange, Route};
 use crate::attributes::Kind;
-use crate::context::changes::PreparedChange;
-use crate::delegation::request::Intent;
 use crate::error::{Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::State;
@@ -16,10 +15,10 @@ use crate::state::unsent::Subject;
 impl Filesystem {
     /// Removes the file `name`, or with `is_directory` the empty directory.
     pub async fn remove(&self, parent: NodeId, name: &str, is_directory: bool) -> Result<()> {
-        self.delegator.note_call(parent, Intent::Change).await;
-        self.names.check_cached_path(parent).await?;
-        self.check_locks(parent, name).await?;
-        if self.context.policy(parent).queues_changes() && self.queue_removal(parent, name, is_directory).await? {
+        let entry = &EntryName::new(parent, name);
+        let change = NameChange::Remove(entry);
+        let admission = self.begin_name_change(change).await?;
+        if admission.route == Route::Queued && self.queue_removal(entry, is_directory).await? {
             return Ok(());
         }
         let id = self.context.state_to_change(parent)?.tree.child(parent, name)?;
@@ -28,29 +27,20 @@ impl Filesystem {
         } else {
             self.publisher.store_creations(id).await?
         }
-        let _turn = self.context.take_turn(id).await;
-        let entry = EntryName::new(parent, name);
-        let change = {
-            let state = &mut *self.context.writable_state()?;
-            let action = Action::Remove(removal(state, parent, name, is_directory)?);
-            let changes: Vec<_> =
-                id.into_iter().chain([parent]).map(|id| self.context.begin_change(state, id)).collect();
-            id.into_iter().for_each(|id| state.tree.prepare_removal(id, &entry));
-            PreparedChange { time: self.context.next_time(), action, _in_flight: changes }
-        };
-        let time = change.time;
-        let outcome = self.context.change_names(&[&entry], self.send_change(time, change.action)).await?;
+        let build = |state: &mut State| removal(state, parent, name, is_directory).map(Action::Remove);
+        let sent = self.send_name_change(change, ChangedNodes { gains_name: None, loses_name: id }, build).await?;
+        let names_left = sent.outcome?.other_names;
         let state = &mut *self.context.state();
-        self.check_names_left(state, id, outcome.other_names);
-        self.touch_directory(state, parent, time);
-        id.into_iter().for_each(|id| self.remove_name(state, id, &entry, outcome.other_names, time));
+        self.check_names_left(state, id, names_left);
+        self.touch_directory(state, parent, sent.time);
+        id.into_iter().for_each(|id| self.remove_name(state, id, entry, names_left, sent.time));
         Ok(())
     }
 
     /// Returns false if the removal must be sent at once.
-    async fn queue_removal(&self, parent: NodeId, name: &str, is_directory: bool) -> Result<bool> {
-        let _entry = self.publisher.wait_for_room_in_queue(Subject::Entry(EntryName::new(parent, name))).await?;
-        let id = self.names.find(parent, name).await?.ok_or(Error::ABSENT)?;
+    async fn queue_removal(&self, entry: &EntryName, is_directory: bool) -> Result<bool> {
+        let _entry = self.publisher.wait_for_room_in_queue(Subject::Entry(entry.clone())).await?;
+        let id = self.names.find(entry.parent, &entry.name).await?.ok_or(Error::ABSENT)?;
         // The link count changes at the other names of a file.
         let _node = self.context.announce(Subject::Node(id)).await?;
         if is_directory && !self.names.is_empty_directory(id).await? {
@@ -61,8 +51,8 @@ impl Filesystem {
         if has_unsent_successor(&mut self.context.state(), id) {
             self.context.drain().await?;
         }
-        while self.context.common_policy(parent, [id]).queues_changes() {
-            if self.try_queue_removal(id, &EntryName::new(parent, name), is_directory)? {
+        while self.context.common_policy(entry.parent, [id]).queues_changes() {
+            if self.try_queue_removal(id, entry, is_directory)? {
                 return Ok(true);
             }
             self.context.drain().await?;
@@ -116,12 +106,7 @@ impl Filesystem {
                     ..removal(state, parent, name, is_directory)?
                 }),
             };
-            self.log_departure(
-                state,
-                parent,
-                name,
-                wire::Change { time_nanos: time, action: Some(action), lock_epoch: 0 },
-            )?;
+            self.log_departure(state, entry, time, action)?;
         }
         self.touch_directory(state, parent, time);
         self.publisher.enqueue(state, parent);
@@ -129,16 +114,11 @@ impl Filesystem {
         Ok(true)
     }
 
-    /// Queues `change`, which frees the name `name`. Until it is sent, the servers still list that name.
-    pub(super) fn log_departure(
-        &self,
-        state: &mut State,
-        parent: NodeId,
-        name: &str,
-        change: wire::Change,
-    ) -> Result<()> {
-        state.tree.directory(parent)?.removed.insert(name.to_owned(), state.queue.next_round());
-        state.queue.add_change(wire::Change { lock_epoch: self.locks.epoch_of(self.session), ..change });
+    /// Queues `action`, which frees the name `entry`. Until it is sent, the servers still list that name.
+    pub(super) fn log_departure(&self, state: &mut State, entry: &EntryName, time: i64, action: Action) -> Result<()> {
+        state.tree.directory(entry.parent)?.removed.insert(entry.name.clone(), state.queue.next_round());
+        let lock_epoch = self.locks.epoch_of(self.session);
+        state.queue.add_change(wire::Change { time_nanos: time, action: Some(action), lock_epoch });
         Ok(())
     }
 

@@ -7,17 +7,15 @@ use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 
 use super::lookup::check_name;
+use super::name_change::{ChangedNodes, NameChange, Route};
 use super::remove::{is_version_unknown, queued_condition};
 use crate::attributes::Kind;
-use crate::context::changes::PreparedChange;
-use crate::delegation::request::Intent;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::save::Occasion;
 use crate::state::State;
 use crate::state::file::{File, StoredVersion};
 use crate::state::node::{EntryName, NodeId};
-use crate::state::tree::Tree;
 use crate::state::unsent::Subject;
 
 #[derive(Clone, Copy)]
@@ -34,22 +32,14 @@ impl Filesystem {
     pub async fn rename(&self, from: &EntryName, to: &EntryName, may_replace: bool) -> Result<()> {
         check_name(&to.name)?;
         self.context.state_to_change(to.parent)?.tree.path(to.parent, &to.name)?;
-        self.delegator.note_call(from.parent, Intent::Change).await;
-        self.names.check_cached_path(from.parent).await?;
-        if to.parent != from.parent {
-            self.names.check_cached_path(to.parent).await?;
-        }
-        for entry in [from, to] {
-            self.check_locks(entry.parent, &entry.name).await?;
-        }
-        // Even a move that is sent at once can take the queued changes of other calls to a new path.
-        let _from = self.context.announce(Subject::Entry(from.clone())).await?;
-        let _to = self.context.announce(Subject::Entry(to.clone())).await?;
+        let change = NameChange::Rename { from, to };
+        let _admission = self.begin_name_change(change).await?;
         let known = self.context.state_to_change(from.parent)?.tree.child(from.parent, &from.name)?;
         let known = known.filter(|_| !self.context.policy(from.parent).trusts_cache());
         let id = if known.is_some() { known } else { self.names.find(from.parent, &from.name).await? }
             .ok_or(Error::ABSENT)?;
-        let target_queues = self.context.policy(to.parent).queues_changes();
+        // The policy may have changed during that lookup.
+        let target_queues = change.route(&mut self.context.state()) == Route::Queued;
         let replaced = if target_queues {
             self.names.find(to.parent, &to.name).await?
         } else {
@@ -84,29 +74,19 @@ impl Filesystem {
             }
         }
         self.publisher.store_creations(replaced.into_iter().chain([id])).await?;
-        let _leaving = self.delegator.leave_delegation(id, &[from.parent, to.parent], Tree::uncover).await?;
-        // The turns are taken in order of id, so that two renames cannot wait for each other.
-        let _first_turn = self.context.take_turn(replaced.min(Some(id))).await;
-        let _second_turn = self.context.take_turn(replaced.max(Some(id))).await;
-        let change = {
-            let state = &mut *self.context.writable_state()?;
+        let build = |state: &mut State| {
             let may_replace = match self.publisher.find_refusal(state, id) {
                 Some(refusal) if it.may_replace && replaced.is_some() => return Err(refusal),
                 refusal => it.may_replace && refusal.is_none(),
             };
-            let action = Action::Rename(move_request(state, Move { may_replace, ..it })?);
-            let changes: Vec<_> = replaced
-                .into_iter()
-                .chain([id, from.parent, to.parent])
-                .map(|id| self.context.begin_change(state, id))
-                .collect();
-            replaced.into_iter().for_each(|id| state.tree.prepare_removal(id, to));
-            PreparedChange { time: self.context.next_time(), action, _in_flight: changes }
+            move_request(state, Move { may_replace, ..it }).map(Action::Rename)
         };
-        let outcome = self.context.change_names(&[from, to], self.send_change(change.time, change.action)).await?;
+        let nodes = ChangedNodes { gains_name: Some(id), loses_name: replaced };
+        let sent = self.send_name_change(NameChange::Rename { from, to }, nodes, build).await?;
+        let names_left = sent.outcome?.other_names;
         let state = &mut *self.context.state();
-        self.check_names_left(state, replaced, outcome.other_names);
-        self.move_node(state, it, outcome.other_names, change.time)
+        self.check_names_left(state, replaced, names_left);
+        self.move_node(state, it, names_left, sent.time)
     }
 
     /// Returns false if the move must be sent at once.
@@ -143,12 +123,7 @@ impl Filesystem {
         let expected = queued_condition(state, it.replaced);
         if state.tree.file(it.id)?.stored.exists() {
             let action = Action::Rename(wire::Rename { expected, ..move_request(state, it)? });
-            self.log_departure(
-                state,
-                it.from.parent,
-                &it.from.name,
-                wire::Change { time_nanos: time, action: Some(action), lock_epoch: 0 },
-            )?;
+            self.log_departure(state, it.from, time, action)?;
             state.queue.remember_move(it.id, it.from);
         } else {
             state.tree.file(it.id)?.replaced = expected.map(Box::new);
