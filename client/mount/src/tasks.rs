@@ -3,7 +3,6 @@
 use common::shutdown::Shutdown;
 use common::task;
 use futures::future::BoxFuture;
-use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 
 use crate::error::{Errno, Error, Result};
@@ -72,13 +71,7 @@ impl Tasks {
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
 ) -> Result<T> {
-    // Boxed, so that callers with the same output share Tokio's task code.
-    let work: Box<dyn FnOnce() -> std::io::Result<T> + Send> = Box::new(work);
-    let outcome = match Handle::current().runtime_flavor() {
-        // A simulation is deterministic only while the whole mount runs on its thread.
-        RuntimeFlavor::CurrentThread => work(),
-        _ => tokio::task::spawn_blocking(work).await.map_err(|_| Error::STOPPED)?,
-    };
+    let outcome = task::spawn_blocking(work).await.map_err(|_| Error::STOPPED)?;
     outcome.map_err(|error| {
         let errno = match error.kind() {
             std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => Errno::NOSPC,
