@@ -13,7 +13,6 @@ use proto::objects::v1::{UploadPurpose, Write};
 use super::UploadOptions;
 use crate::error::Error;
 use crate::routing::Router;
-use crate::routing::levels::PREVIOUS_LEVEL;
 
 /// The fields of a request that can carry the purpose.
 pub(super) struct PurposeFields {
@@ -21,7 +20,7 @@ pub(super) struct PurposeFields {
     pub(super) purpose: Option<Box<UploadPurpose>>,
 }
 
-/// At [`PREVIOUS_LEVEL`], the next leader may run the previous release. It would ignore the field `purpose` and store a
+/// At `PREVIOUS_LEVEL`, the next leader may run the previous release. It would ignore the field `purpose` and store a
 /// plain file, so the purpose travels in the metadata. Both forms give the same command, so a retry may use either.
 pub(super) fn encode(router: &Router, options: &UploadOptions) -> Result<PurposeFields, Error> {
     let mut metadata: HashMap<String, String> = options.metadata.clone().into_iter().collect();
@@ -32,7 +31,7 @@ pub(super) fn encode(router: &Router, options: &UploadOptions) -> Result<Purpose
         return Err(Error::Call { call: "upload", source });
     }
     let mut purpose = options.purpose.as_deref().cloned();
-    if let Some(purpose) = purpose.take_if(|_| router.feature_level() <= PREVIOUS_LEVEL) {
+    if let Some(purpose) = purpose.take_if(|_| !router.has_seen_new_level()) {
         metadata.insert(WRITE_KEY.to_owned(), BASE64_STANDARD.encode(Write::from(purpose).encode_to_vec()));
     }
     Ok(PurposeFields { metadata, purpose: purpose.map(Into::into) })
