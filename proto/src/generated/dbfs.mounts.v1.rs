@@ -299,8 +299,8 @@ pub struct Disposal {
     #[prost(bool, tag = "2")]
     pub is_open: bool,
 }
-/// Part of the `Write` of an upload by a mount. The upload's path serves only to open the upload: the version is
-/// published at the target, which must be in the same bucket. The target may be absent until SetTarget supplies it.
+/// The purpose of an upload by a mount. The upload's path serves only to open the upload: the version is published at
+/// the target, which must be in the same bucket. The target may be absent until SetTarget supplies it.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MountWrite {
     /// As in ChangeFilesRequest.

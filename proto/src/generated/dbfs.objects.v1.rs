@@ -117,7 +117,72 @@ pub struct Attributes {
     #[prost(bytes = "bytes", tag = "13")]
     pub patch_digest: ::prost::bytes::Bytes,
 }
-/// Makes an upload write an S3 object or a part. It travels in the upload's metadata: see `proto::objects`.
+/// What an upload writes, if not a plain file. A purpose that the supernodes do not know is refused with E_INVALID.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UploadPurpose {
+    #[prost(oneof = "upload_purpose::Purpose", tags = "1, 2, 3, 4, 5, 6")]
+    pub purpose: ::core::option::Option<upload_purpose::Purpose>,
+}
+/// Nested message and enum types in `UploadPurpose`.
+pub mod upload_purpose {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Purpose {
+        #[prost(message, tag = "1")]
+        Object(super::ObjectWrite),
+        #[prost(message, tag = "2")]
+        Part(super::PartWrite),
+        /// The file at the upload's path, with S3 attributes.
+        #[prost(message, tag = "3")]
+        File(super::Attributes),
+        #[prost(message, tag = "4")]
+        Update(super::FileUpdate),
+        #[prost(message, tag = "5")]
+        Mount(super::super::super::mounts::v1::MountWrite),
+        /// A version without a name, which expires unless a patch appends it to a file.
+        #[prost(message, tag = "6")]
+        Blob(super::Unit),
+    }
+}
+/// A version of an S3 key. The fields are as in Write.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ObjectWrite {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub attributes: ::core::option::Option<Attributes>,
+    #[prost(bool, optional, tag = "3")]
+    pub assumes_versioning: ::core::option::Option<bool>,
+    #[prost(bool, tag = "4")]
+    pub from_form: bool,
+    #[prost(bool, tag = "5")]
+    pub from_copy: bool,
+}
+/// A part of a multipart upload.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartWrite {
+    /// The upload's path must be the path of this key.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub multipart_id: u64,
+    #[prost(uint32, tag = "3")]
+    pub part_number: u32,
+    #[prost(message, optional, tag = "4")]
+    pub digests: ::core::option::Option<Digests>,
+}
+/// New content for the file at the upload's path, which keeps its content type, its headers and its tags.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FileUpdate {
+    /// If absent, the new metadata replaces the old.
+    #[prost(message, optional, tag = "1")]
+    pub seen: ::core::option::Option<super::super::mounts::v1::SeenMetadata>,
+    #[prost(message, optional, tag = "2")]
+    pub digests: ::core::option::Option<Digests>,
+    /// If not empty, `digests` is stored only if the content has this BLAKE3 digest.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub digest: ::prost::bytes::Bytes,
+}
+/// An UploadPurpose as the log and the tables store it.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Write {
     /// The upload's path must be the path of this key.
