@@ -1,4 +1,5 @@
-//! Keeps this cluster's claim to a tier ([`s3_client::owner`]), and notices when another installation has taken it over.
+//! Keeps this cluster's claim to a tier ([`s3_client::owner`]), and notices when another installation has taken it
+//! over.
 
 use std::time::Duration;
 

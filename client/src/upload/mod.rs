@@ -31,7 +31,6 @@ mod receipt;
 mod resend;
 mod resume;
 mod seal;
-mod seen;
 mod send;
 mod session;
 mod source;
@@ -59,7 +58,6 @@ pub(crate) use mount_calls::{change_files, look_up_node};
 pub use options::{OnInterrupt, UploadOptions};
 pub use receipt::{CopyPlace, UploadReceipt};
 pub(crate) use resume::ResumedUpload;
-pub use seen::base_metadata_on;
 pub use source::input::Source;
 pub use source::stamp::SourceStamp;
 

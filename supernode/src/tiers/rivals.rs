@@ -1,5 +1,5 @@
-//! Finds out whether another installation still uses a tier, and takes the tier's owner objects ([`s3_client::owner`]) from
-//! it.
+//! Finds out whether another installation still uses a tier, and takes the tier's owner objects ([`s3_client::owner`])
+//! from it.
 //!
 //! Invariant (P7): an owner counts as stopped only after this supernode has seen no refresh for as long as that owner
 //! has asked. The clock of the S3 server can only add evidence that the owner runs.
