@@ -1,4 +1,7 @@
 //! JSON serializers for typed fields: sizes as bytes, durations as milliseconds, other values as strings.
+//!
+//! The JSON form of a reply is a contract with scripts and REST clients. The doc comments of a type that derives
+//! `ToSchema` describe that form, and appear in `/openapi.json`.
 
 use std::fmt::Display;
 use std::time::Duration;

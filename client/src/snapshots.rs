@@ -11,6 +11,7 @@ use common::units::ByteCount;
 use proto::buckets::v1::{self as wire, change_snapshot_request::Action};
 use proto::snapshots::split_s3;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::client::Client;
 use crate::error::Error;
@@ -29,51 +30,55 @@ const POLL_MAX: Duration = Duration::from_secs(1);
 const OUTAGE_MAX: Duration = Duration::from_secs(120);
 
 /// One snapshot of a bucket.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Snapshot {
     /// Unique in its bucket.
     pub name: String,
     /// When it was taken.
     #[serde(rename = "created_millis")]
+    #[schema(value_type = u64)]
     pub created: WallTime,
     /// The user who took it; `None` if the schedule did.
+    #[schema(required)]
     pub user: Option<String>,
     /// `hourly`, `daily`, `weekly` or `monthly`; `None` if a user took it.
+    #[schema(required)]
     pub period: Option<String>,
     /// The number of its files.
     pub files: u64,
     /// Their total size.
     #[serde(rename = "bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub size: ByteCount,
     /// The space that only this snapshot holds. Only [`Client::snapshots`] reports it.
     #[serde(rename = "exclusive_bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub exclusive: ByteCount,
     /// Set while nobody can delete it.
     #[serde(rename = "locked_until_millis")]
+    #[schema(value_type = Option<u64>, required)]
     pub locked_until: Option<WallTime>,
 }
 
 /// The snapshots of a bucket.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct SnapshotList {
     /// Oldest first.
     pub snapshots: Vec<Snapshot>,
     /// The space that only snapshots hold, including what several of them share.
-    #[serde(rename = "held_bytes", serialize_with = "json::bytes")]
     pub held: ByteCount,
     /// The latest restore, which may have finished.
     pub restore: Option<SnapshotRestore>,
     /// The bucket's schedule.
-    #[serde(serialize_with = "json::text")]
     pub schedule: SnapshotSchedule,
     /// Whether the schedule should have taken a snapshot ten minutes ago.
     pub overdue: bool,
 }
 
 /// The progress of a restore. The supernodes finish it on their own.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct SnapshotRestore {
     /// The source, as `/BUCKET@NAME/PATH`.
@@ -88,12 +93,14 @@ pub struct SnapshotRestore {
     pub restored_files: u64,
     /// Their total size.
     #[serde(rename = "restored_bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub restored: ByteCount,
     /// The number of files that were deleted because the snapshot lacks them.
     pub deleted_files: u64,
     /// The number of files that were not brought back because their content is lost.
     pub lost_files: u64,
     /// Why the restore cannot continue now.
+    #[schema(required)]
     pub waits_for: Option<String>,
 }
 
@@ -119,29 +126,33 @@ impl DiffRequest {
 }
 
 /// One page of differences. It may be empty and still have a next one.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct DiffPage {
-    /// An added or deleted directory is followed by all of its content, and a moved one only by the changes in it.
+    /// The differences of this page.
     pub differences: Vec<Difference>,
     /// `None` after the last page.
     pub next_page_token: Option<String>,
 }
 
-/// How a file or directory differs between two states.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+/// How a file or directory differs between two states. An added or deleted directory is followed by all of its content,
+/// and a moved one only by the changes in it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Difference {
     /// What happened to it.
+    #[schema(value_type = String)]
     pub kind: DifferenceKind,
     /// The absolute path, without the name of a snapshot.
     pub path: String,
     /// The earlier path of a moved entry.
+    #[schema(required)]
     pub from_path: Option<String>,
     /// Whether it is a directory.
     pub directory: bool,
     /// The size of a file; the last size for a deleted one.
     #[serde(serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub size: ByteCount,
 }
 

@@ -17,6 +17,7 @@ use proto::error::ErrorCode;
 use proto::objects::v1::{self as wire, change::Action};
 use proto::objects::{PAGE_ITEMS_MAX, key_of_path};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::client::Client;
 use crate::copy::{Copied, CopyOptions, bucket_of};
@@ -25,22 +26,27 @@ use crate::json;
 use crate::names::Pages;
 
 /// A version of a file, or a delete marker.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
+#[schema(as = Version)]
 #[non_exhaustive]
 pub struct FileVersion {
     /// The path of the file.
     #[serde(serialize_with = "json::text")]
+    #[schema(value_type = String)]
     pub path: RemotePath,
     /// The S3 key, which identifies the history. It is the path below the bucket, unless the file has a generated name
     /// (an alias) because the key cannot be used as a path.
     pub key: String,
     /// The id of the version or of the delete marker.
+    #[schema(value_type = u64)]
     pub version: VersionId,
     /// The length of the content; 0 for a delete marker.
     #[serde(serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub size: ByteCount,
     /// When the version was written, or the file was deleted.
     #[serde(rename = "modified_millis")]
+    #[schema(value_type = u64)]
     pub modified: WallTime,
     /// The owner's name.
     pub owner: String,
@@ -49,6 +55,7 @@ pub struct FileVersion {
     /// Whether this records a deletion. A delete marker has no content.
     pub delete_marker: bool,
     /// The object lock retention period, which may have ended.
+    #[schema(required)]
     pub retention: Option<Retention>,
     /// Whether a legal hold prevents the deletion of this version.
     pub legal_hold: bool,
@@ -57,11 +64,12 @@ pub struct FileVersion {
     pub lost: bool,
     /// The id that an imported version had in its source. S3 shows and accepts it in place of `version`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(ignore)]
     pub imported_id: Option<String>,
 }
 
 /// The period in which object lock prevents the deletion of a version.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Retention {
     /// In compliance mode nobody can shorten the period. Otherwise a caller with the right `manage` can shorten it
@@ -69,6 +77,7 @@ pub struct Retention {
     pub compliance: bool,
     /// The end of the period.
     #[serde(rename = "until_millis")]
+    #[schema(value_type = u64)]
     pub until: WallTime,
 }
 

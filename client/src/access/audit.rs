@@ -4,6 +4,9 @@ use common::path::RemotePath;
 use common::time::WallTime;
 use proto::access::v1 as wire;
 use proto::audit::v1::Record;
+use serde::{Serialize, Serializer};
+use time::UtcDateTime;
+use utoipa::ToSchema;
 
 use crate::client::Client;
 use crate::error::Error;
@@ -28,12 +31,14 @@ pub struct AuditFilter {
 
 /// One request in the audit log. Fields that are unknown or do not apply are empty. Some of the text comes from other
 /// users, so escape it before displaying it.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct AuditRecord {
     /// The position in the log.
     pub sequence: u64,
     /// When a supernode received the request.
+    #[serde(serialize_with = "serialize_time")]
+    #[schema(value_type = String, format = DateTime)]
     pub time: WallTime,
     /// The user who made the request.
     pub user: String,
@@ -49,10 +54,23 @@ pub struct AuditRecord {
     pub target: String,
     /// Further parameters, for people to read.
     pub detail: String,
-    /// Whether the request was denied.
+    /// `ok` or `denied`.
+    #[serde(rename = "outcome", serialize_with = "serialize_outcome")]
+    #[schema(value_type = String)]
     pub denied: bool,
     /// The id of the request in the servers' logs.
     pub request_id: String,
+}
+
+fn serialize_time<S: Serializer>(time: &WallTime, serializer: S) -> Result<S::Ok, S::Error> {
+    let nanos = i128::from(time.as_millis()) * 1_000_000;
+    let time = UtcDateTime::from_unix_timestamp_nanos(nanos).unwrap_or(UtcDateTime::MAX);
+    let (hour, minute, second, milli) = time.as_hms_milli();
+    serializer.collect_str(&format_args!("{}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z", time.date()))
+}
+
+fn serialize_outcome<S: Serializer>(denied: &bool, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(if *denied { "denied" } else { "ok" })
 }
 
 /// The result of [`Client::read_audit`].

@@ -5,8 +5,10 @@ use std::fmt;
 use common::path::RemotePath;
 use proto::access::v1 as wire;
 use serde::{Serialize, Serializer};
+use utoipa::ToSchema;
+use utoipa::openapi::{ObjectBuilder, Type};
 
-use super::{AccessKey, Rights, parse_path};
+use super::{AccessKey, Right, Rights, parse_path};
 use crate::client::Client;
 use crate::error::Error;
 use crate::json;
@@ -28,6 +30,15 @@ pub enum Grantee {
 
 fn serialize_true<S: Serializer>(serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_bool(true)
+}
+
+/// Describes a flattened [`Grantee`] as three optional fields. The derived schema would be a union of three objects.
+fn grantee_schema() -> ObjectBuilder {
+    let field = |kind: Type, text: &str| ObjectBuilder::new().schema_type(kind).description(Some(text));
+    ObjectBuilder::new()
+        .property("user", field(Type::String, "The user who holds the grant."))
+        .property("group", field(Type::String, "The group that holds the grant."))
+        .property("everyone", field(Type::Boolean, "True if anyone holds the grant, also without a login."))
 }
 
 impl fmt::Display for Grantee {
@@ -53,17 +64,20 @@ pub enum GrantKind {
 }
 
 /// The rights of one grantee at and below a path.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Grant {
     /// A bucket, a file, or a directory that need not exist.
     #[serde(serialize_with = "json::text")]
+    #[schema(value_type = String)]
     pub path: RemotePath,
     /// The holder of the rights.
     #[serde(flatten)]
+    #[schema(schema_with = grantee_schema)]
     pub grantee: Grantee,
     /// At least one right.
     #[serde(serialize_with = "json::rights")]
+    #[schema(value_type = Vec<Right>)]
     pub rights: Rights,
     /// Whether this is a grant to everyone that has no effect, because the installation or the bucket forbids it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -77,13 +91,18 @@ pub struct Grant {
 }
 
 /// A user's rights at a path, and the rules that give them.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Explanation {
+    /// The path to which the rights apply.
+    #[serde(serialize_with = "json::text")]
+    #[schema(value_type = String)]
+    pub path: RemotePath,
     /// The login name.
     pub user: String,
     /// The effective rights.
     #[serde(serialize_with = "json::rights")]
+    #[schema(value_type = Vec<Right>)]
     pub rights: Rights,
     /// Whether the user is an administrator, and so has all rights.
     pub admin: bool,
@@ -203,6 +222,7 @@ impl Client {
         let request = wire::ExplainRequest { path: path.to_string(), user: user.unwrap_or_default().to_owned() };
         let reply = self.read("explain rights", request).await?;
         Ok(Explanation {
+            path: path.clone(),
             user: reply.user,
             rights: Rights::from_known_bits(reply.rights),
             admin: reply.admin,

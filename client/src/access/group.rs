@@ -2,14 +2,14 @@
 
 use proto::access::v1 as wire;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::client::Client;
 use crate::error::Error;
 use crate::names::Pages;
 
 /// A set of users who receive grants together.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 pub struct Group {
     /// The name, which is independent of user and bucket names.
     pub name: String,

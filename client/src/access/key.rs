@@ -8,15 +8,16 @@ use common::time::WallTime;
 use proto::access::v1 as wire;
 use proto::error::{ErrorCode, RpcError};
 use serde::Serialize;
+use utoipa::ToSchema;
 
-use super::{KeyCredentials, Rights, parse_path};
+use super::{KeyCredentials, Right, Rights, parse_path};
 use crate::client::Client;
 use crate::error::Error;
 use crate::json;
 use crate::names::Login;
 
 /// An access key, without its secret.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct AccessKey {
     /// The public id, which also appears in the audit log.
@@ -28,19 +29,24 @@ pub struct AccessKey {
     pub user: String,
     /// The key works only at and below this path.
     #[serde(serialize_with = "json::text")]
+    #[schema(value_type = String)]
     pub path: RemotePath,
     /// The rights given to the key. Each is effective only while the key's user has it too.
     #[serde(serialize_with = "json::rights")]
+    #[schema(value_type = Vec<Right>)]
     pub rights: Rights,
     /// The time of creation.
     #[serde(rename = "created_millis")]
+    #[schema(value_type = u64)]
     pub created: WallTime,
     /// The remaining lifetime: zero if the key has expired, `None` if it never expires.
     #[serde(rename = "expires_in_millis", serialize_with = "json::millis")]
+    #[schema(value_type = Option<u64>, required)]
     pub expires_in: Option<Duration>,
     /// When the key last logged in; `None` if no login is recorded. A gateway logs in again after 5 minutes, and
     /// other clients when their token expires.
     #[serde(rename = "last_used_millis")]
+    #[schema(value_type = Option<u64>, required)]
     pub last_used: Option<WallTime>,
 }
 

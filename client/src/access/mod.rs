@@ -20,7 +20,7 @@ pub use status::AccessStatus;
 use common::path::RemotePath;
 
 use crate::error::Error;
-pub use crate::model::KeyCredentials;
+pub use crate::model::{KeyCredentials, Right};
 
 fn parse_path(text: &str) -> Result<RemotePath, Error> {
     text.parse().map_err(|_| Error::protocol(format!("the invalid path {text:?}")))

@@ -12,6 +12,7 @@ use common::time::WallTime;
 use proto::access::v1 as wire;
 use proto::error::{ErrorCode, RpcError};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::client::Client;
 use crate::error::Error;
@@ -20,7 +21,7 @@ use crate::names::Pages;
 const LIFETIME_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// A share link, without its secret.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Share {
     /// The public id, which the audit log shows as an access key id.
@@ -34,11 +35,13 @@ pub struct Share {
     /// Whether the link accepts uploads instead of allowing downloads.
     pub upload: bool,
     /// `None` for no limit.
+    #[schema(required)]
     pub max_downloads: Option<u64>,
     /// The downloads counted so far.
     pub downloads: u64,
     /// The time of creation.
     #[serde(rename = "created_millis")]
+    #[schema(value_type = u64)]
     pub created: WallTime,
     /// The remaining lifetime.
     pub expires_in_millis: u64,

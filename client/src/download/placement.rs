@@ -9,6 +9,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use proto::erasure::Code;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::manifest::{self, ChunkCopy, PAGE_CHUNKS_MAX, Page, Version};
 use super::outdated;
@@ -19,35 +20,42 @@ use crate::model::{Entry, NodeState};
 use crate::routing::Router;
 
 /// The locations of all chunks of a version.
-#[derive(Clone, PartialEq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Debug, Serialize, ToSchema)]
 pub struct Placement {
     /// The path, version, size and digest of the file.
     #[serde(flatten)]
     pub entry: Entry,
     /// The cluster's id; `None` if the supernodes store the file inline, without chunks.
+    #[schema(value_type = Option<String>, required)]
     pub cluster_id: Option<ClusterId>,
     /// The cluster's name.
+    #[schema(required)]
     pub cluster: Option<String>,
     /// The length of every chunk but the last; 0 without chunks.
     #[serde(rename = "chunk_bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub chunk_size: ByteCount,
     /// The chunks in order. If the file [has patches](Entry::has_patches), they hold the content below those.
     pub chunks: Vec<PlacedChunk>,
 }
 
 /// A chunk with the locations of its copies.
-#[derive(Clone, PartialEq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Debug, Serialize, ToSchema)]
+#[schema(as = Chunk)]
 pub struct PlacedChunk {
     /// The index of the chunk in the file.
     pub index: u32,
     /// The length of the chunk.
     #[serde(serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub size: ByteCount,
     /// The BLAKE3 chaining value of the chunk.
     #[serde(serialize_with = "json::text")]
+    #[schema(value_type = String)]
     pub digest: Digest,
     /// The id of the write attempt that stored the chunk.
     #[serde(serialize_with = "json::text")]
+    #[schema(value_type = String)]
     pub attempt: AttemptId,
     /// How many copies the chunk should have; 0 if it was moved to a tier or is erasure-coded.
     pub copies_wanted: u32,
@@ -55,15 +63,18 @@ pub struct PlacedChunk {
     pub copies: Vec<PlacedCopy>,
     /// The erasure code; `None` if the chunk is not coded.
     #[serde(serialize_with = "json::optional_text")]
+    #[schema(value_type = Option<String>, required)]
     pub erasure: Option<Code>,
     /// By number. A lost fragment is not listed, and one that is being moved may be listed twice.
     pub fragments: Vec<PlacedFragment>,
 }
 
 /// One copy of a chunk.
-#[derive(Clone, PartialEq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Debug, Serialize, ToSchema)]
+#[schema(as = Replica)]
 pub struct PlacedCopy {
     /// The node that holds the copy.
+    #[schema(value_type = u64)]
     pub node: NodeId,
     /// The node's name.
     pub name: String,
@@ -72,13 +83,16 @@ pub struct PlacedCopy {
     /// The node's failure domain.
     pub zone: String,
     /// The copy's state.
+    #[schema(value_type = String)]
     pub state: ReplicaState,
     /// The state of the node, as its cluster sees it.
+    #[schema(value_type = String)]
     pub node_state: NodeState,
 }
 
 /// One copy of a fragment.
-#[derive(Clone, PartialEq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Debug, Serialize, ToSchema)]
+#[schema(as = Fragment)]
 #[non_exhaustive]
 pub struct PlacedFragment {
     /// From 0. The data fragments come first.

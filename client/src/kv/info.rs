@@ -8,6 +8,7 @@ use common::units::ByteCount;
 use proto::kv::SHARDS_MAX;
 use proto::kv::v1 as wire;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::error::Error;
 use crate::json;
@@ -71,7 +72,8 @@ pub struct ShardInfo {
 }
 
 /// The copy of a shard on one node.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
+#[schema(as = ShardReplica)]
 #[non_exhaustive]
 pub struct ReplicaInfo {
     /// The name of the node.
@@ -85,8 +87,9 @@ pub struct ReplicaInfo {
 }
 
 /// The state of a replica.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
+#[schema(as = ShardReplicaState)]
 #[non_exhaustive]
 pub enum ReplicaState {
     /// Its node is silent, or the replica has failed.
@@ -99,8 +102,9 @@ pub enum ReplicaState {
     Leader,
 }
 
-/// The state of a store.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+/// The state of a store. It is degraded if a shard lacks a replica, unavailable if a shard has no leader, and lost if a
+/// shard has lost its data. Only its cluster knows an unregistered store.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum StoreState {

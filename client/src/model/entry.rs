@@ -8,9 +8,12 @@ use common::time::WallTime;
 use common::units::ByteCount;
 use proto::metadata::{MODIFIED_NANOS, PATCH_DIGEST};
 use proto::names::v1 as wire;
-use serde::ser::SerializeMap;
+use proto::rights::Rights;
 use serde::{Serialize, Serializer};
+use utoipa::openapi::{RefOr, Schema};
+use utoipa::{PartialSchema, ToSchema};
 
+use super::right::Right;
 use crate::error::Error;
 use crate::json;
 
@@ -27,56 +30,136 @@ pub struct Entry {
     pub metadata: BTreeMap<String, String>,
     /// The kind of the entry, with the details of a file.
     pub kind: EntryKind,
+    /// `None` unless the call has requested them.
+    pub details: Option<Box<EntryDetails>>,
+}
+
+/// The totals, rights and sharing state of an entry.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct EntryDetails {
+    /// The number of files at any depth below a directory or bucket, if the caller may list all of it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = u64)]
+    pub files: Option<u64>,
+    /// The total size of those files.
+    #[serde(rename = "bytes", skip_serializing_if = "Option::is_none", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
+    pub size: Option<ByteCount>,
+    /// The caller's rights at the path.
+    #[serde(serialize_with = "json::rights")]
+    #[schema(value_type = Vec<Right>)]
+    pub rights: Rights,
+    /// Whether a user or a group has a grant at exactly this path. False without the manage right.
+    pub granted: bool,
+    /// Whether an unexpired share link that the caller may revoke leads to exactly this path.
+    pub linked: bool,
+    /// Whether unexpired share links that the caller did not create lead to this path or below it. False without the
+    /// delete right, and with the manage right, which allows listing them.
+    pub hidden_links: bool,
+    /// The same for grants to anyone but the caller.
+    pub hidden_grants: bool,
+}
+
+/// A file, directory or bucket. Only a file has `version`, `size`, `digest` and `clusters`.
+#[derive(Serialize, ToSchema)]
+struct JsonEntry<'a> {
+    /// The full path.
+    path: &'a str,
+    /// The owning user.
+    owner: &'a str,
+    /// The time of storing.
+    modified_millis: u64,
+    /// The modification time that the writer has recorded, or else the time of storing. Negative before 1970.
+    mtime_millis: i64,
+    /// The metadata.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    metadata: &'a BTreeMap<String, String>,
+    /// True if the content is lost. The metadata key `dbfs.lost` has the cause.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    lost: bool,
+    /// `file`, `directory` or `bucket`.
+    kind: JsonKind,
+    /// The version of a file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = u64)]
+    version: Option<VersionId>,
+    /// The size of a file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    size: Option<u64>,
+    /// The BLAKE3 digest of a file, in hexadecimal. If `metadata` has the key `dbfs.parts`, it is instead a digest of
+    /// the parts' digests, or a provisional digest of recent small writes.
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "json::optional_text")]
+    #[schema(value_type = String)]
+    digest: Option<Digest>,
+    /// The names of the clusters that store a file.
+    #[serde(skip_serializing_if = "<[String]>::is_empty")]
+    clusters: &'a [String],
+    /// Present if the request has `details=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = EntryDetails)]
+    details: Option<&'a EntryDetails>,
+}
+
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[schema(as = EntryKind)]
+enum JsonKind {
+    File,
+    Directory,
+    Bucket,
 }
 
 impl Serialize for Entry {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        #[derive(Serialize)]
-        struct Fields<'a> {
-            path: &'a str,
-            owner: &'a str,
-            modified_millis: WallTime,
-            mtime_millis: i64,
-            #[serde(flatten, serialize_with = "serialize_metadata")]
-            metadata: &'a BTreeMap<String, String>,
-            #[serde(flatten)]
-            kind: &'a EntryKind,
-        }
-        let Self { path, owner, modified, metadata, kind } = self;
-        let mtime_millis = self.mtime_millis();
-        Fields { path: path.as_str(), owner, modified_millis: *modified, mtime_millis, metadata, kind }
-            .serialize(serializer)
+        let (kind, clusters) = match &self.kind {
+            EntryKind::File { clusters, .. } => (JsonKind::File, clusters.as_slice()),
+            EntryKind::Directory => (JsonKind::Directory, [].as_slice()),
+            EntryKind::Bucket => (JsonKind::Bucket, [].as_slice()),
+        };
+        let entry = JsonEntry {
+            path: self.path.as_str(),
+            owner: &self.owner,
+            modified_millis: self.modified.as_millis(),
+            mtime_millis: self.mtime_millis(),
+            metadata: &self.metadata,
+            lost: self.is_lost(),
+            kind,
+            version: self.version(),
+            size: self.is_file().then(|| self.size().get()),
+            digest: self.digest(),
+            clusters,
+            details: self.details.as_deref(),
+        };
+        entry.serialize(serializer)
     }
 }
 
-/// Writes the field `metadata` unless it is empty, and the field `lost` for a file without content.
-fn serialize_metadata<S: Serializer>(metadata: &BTreeMap<String, String>, serializer: S) -> Result<S::Ok, S::Error> {
-    let mut fields = serializer.serialize_map(None)?;
-    if !metadata.is_empty() {
-        fields.serialize_entry("metadata", metadata)?;
+impl PartialSchema for Entry {
+    fn schema() -> RefOr<Schema> {
+        JsonEntry::schema()
     }
-    if metadata.contains_key(proto::metadata::LOST) {
-        fields.serialize_entry("lost", &true)?;
+}
+
+impl ToSchema for Entry {
+    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
+        JsonEntry::schemas(schemas);
     }
-    fields.end()
 }
 
 /// The kind of an entry.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[serde(tag = "kind", rename_all = "lowercase")]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum EntryKind {
     /// One version of a file.
     File {
         /// The version.
         version: VersionId,
         /// The length of the content.
-        #[serde(serialize_with = "json::bytes")]
         size: ByteCount,
         /// The BLAKE3 digest of the content, unless the file [has parts](Entry::has_parts).
-        #[serde(serialize_with = "json::text")]
         digest: Digest,
         /// The names of the clusters that store it.
-        #[serde(skip_serializing_if = "Vec::is_empty")]
         clusters: Vec<String>,
     },
     /// A directory.
@@ -183,7 +266,23 @@ impl TryFrom<wire::Entry> for Entry {
             metadata.insert(PATCH_DIGEST.to_owned(), hex::encode(wire.patch_digest));
         }
         metadata.extend(wire.directory_modified_nanos.map(|nanos| (MODIFIED_NANOS.to_owned(), nanos.to_string())));
-        Ok(Self { path, owner: wire.owner, modified: WallTime::from_millis(wire.modified_wall_millis), metadata, kind })
+        let modified = WallTime::from_millis(wire.modified_wall_millis);
+        let details = wire.details.map(|details| Box::new(details.into()));
+        Ok(Self { path, owner: wire.owner, modified, metadata, kind, details })
+    }
+}
+
+impl From<wire::EntryDetails> for EntryDetails {
+    fn from(wire: wire::EntryDetails) -> Self {
+        Self {
+            files: wire.files,
+            size: wire.bytes.map(ByteCount::new),
+            rights: Rights::from_known_bits(wire.rights),
+            granted: wire.granted,
+            linked: wire.linked,
+            hidden_links: wire.hidden_links,
+            hidden_grants: wire.hidden_grants,
+        }
     }
 }
 

@@ -7,13 +7,15 @@ mod credentials;
 mod entry;
 mod installation;
 mod repair_step;
+mod right;
 mod snapshot_path;
 
 pub use credentials::KeyCredentials;
-pub use entry::{Entry, EntryKind};
+pub use entry::{Entry, EntryDetails, EntryKind};
 pub use installation::{
     ClusterState, DiskInfo, DiskMoves, Durability, Evenness, GroupState, Installation, Load, Member, NodeInfo,
     NodeState, Repair, Replication, VotePolicy,
 };
 pub use repair_step::RepairStep;
+pub use right::Right;
 pub use snapshot_path::{SnapshotPath, check_writable, live_bucket};

@@ -3,9 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use common::path::RemotePath;
-use common::units::ByteCount;
 use proto::names::v1 as wire;
-use proto::rights::Rights;
 
 use super::{Entry, ListOptions, Pages, SearchQuery};
 use crate::client::Client;
@@ -66,62 +64,15 @@ impl SearchOptions {
     }
 }
 
-/// An entry, with its details if they were requested.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub struct DetailedEntry {
-    /// The entry.
-    pub entry: Entry,
-    /// `None` unless requested.
-    pub details: Option<EntryDetails>,
-}
-
-/// The totals, rights and sharing state of an entry.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub struct EntryDetails {
-    /// The number of files at any depth below a directory or bucket, if the caller may list all of it.
-    pub files: Option<u64>,
-    /// The total size of those files.
-    pub size: Option<ByteCount>,
-    /// The caller's rights at the path.
-    pub rights: Rights,
-    /// Whether a user or a group has a grant at exactly this path. False without the manage right.
-    pub granted: bool,
-    /// Whether an unexpired share link that the caller may revoke leads to exactly this path.
-    pub linked: bool,
-    /// Whether unexpired share links that the caller did not create lead to this path or below it. False without the
-    /// delete right, and with the manage right, which allows listing them.
-    pub hidden_links: bool,
-    /// The same for grants to anyone but the caller.
-    pub hidden_grants: bool,
-}
-
-impl TryFrom<wire::Entry> for DetailedEntry {
-    type Error = Error;
-    fn try_from(wire: wire::Entry) -> Result<Self, Error> {
-        let details = wire.details.map(|details| EntryDetails {
-            files: details.files,
-            size: details.bytes.map(ByteCount::new),
-            rights: Rights::from_known_bits(details.rights),
-            granted: details.granted,
-            linked: details.linked,
-            hidden_links: details.hidden_links,
-            hidden_grants: details.hidden_grants,
-        });
-        Ok(Self { entry: wire.try_into()?, details })
-    }
-}
-
 impl Client {
     /// Like [`Client::stat`], with the details of the entry.
-    pub async fn stat_with_details(&self, path: &RemotePath) -> Result<DetailedEntry, Error> {
+    pub async fn stat_with_details(&self, path: &RemotePath) -> Result<Entry, Error> {
         self.0.stat(wire::StatRequest { path: path.to_string(), details: true }).await?.try_into()
     }
 
     /// Like [`Client::list`], with further options. A sorted listing has a [total](Pages::total), and fails with
     /// `E_TOO_MANY_ENTRIES` if the directory is too large to sort.
-    pub fn browse(&self, path: &RemotePath, options: ListOptions, further: BrowseOptions) -> Pages<DetailedEntry> {
+    pub fn browse(&self, path: &RemotePath, options: ListOptions, further: BrowseOptions) -> Pages {
         let mut request = options.into_request(path);
         (request.descending, request.details) = (further.descending, further.details);
         request.set_order(match further.order {
@@ -135,14 +86,21 @@ impl Client {
     }
 
     /// Like [`Client::search`], with further options.
-    pub fn search_with(&self, path: &RemotePath, query: SearchQuery, further: SearchOptions) -> Pages<DetailedEntry> {
-        self.search_pages(query.into_request(path), further)
+    pub fn search_with(&self, path: &RemotePath, query: SearchQuery, further: SearchOptions) -> Pages {
+        let SearchOptions { ignore_case, words, directories, details, .. } = further;
+        let request = wire::SearchRequest { ignore_case, words, directories, details, ..query.into_request(path) };
+        let client = self.clone();
+        Pages::new(move |page_token| {
+            let (client, request) = (client.clone(), wire::SearchRequest { page_token, ..request.clone() });
+            async move {
+                let mut reply: wire::SearchReply = client.read("search", request).await?;
+                reply.entries.retain(|entry| further.matches_time(entry));
+                Ok((parse_entries(reply.entries)?, reply.next_page_token))
+            }
+        })
     }
 
-    pub(super) fn list_pages<T>(&self, request: wire::ListRequest) -> Pages<T>
-    where
-        T: TryFrom<wire::Entry, Error = Error> + Send + 'static,
-    {
+    pub(super) fn list_pages(&self, request: wire::ListRequest) -> Pages {
         let (client, total) = (self.clone(), Arc::new(OnceLock::new()));
         let reported = Arc::clone(&total);
         let pages = Pages::new(move |page_token| {
@@ -159,25 +117,8 @@ impl Client {
         });
         pages.with_total(total)
     }
-
-    pub(super) fn search_pages<T>(&self, request: wire::SearchRequest, further: SearchOptions) -> Pages<T>
-    where
-        T: TryFrom<wire::Entry, Error = Error> + Send + 'static,
-    {
-        let SearchOptions { ignore_case, words, directories, details, .. } = further;
-        let request = wire::SearchRequest { ignore_case, words, directories, details, ..request };
-        let client = self.clone();
-        Pages::new(move |page_token| {
-            let (client, request) = (client.clone(), wire::SearchRequest { page_token, ..request.clone() });
-            async move {
-                let mut reply: wire::SearchReply = client.read("search", request).await?;
-                reply.entries.retain(|entry| further.matches_time(entry));
-                Ok((parse_entries(reply.entries)?, reply.next_page_token))
-            }
-        })
-    }
 }
 
-fn parse_entries<T: TryFrom<wire::Entry, Error = Error>>(wire: Vec<wire::Entry>) -> Result<Vec<T>, Error> {
-    wire.into_iter().map(T::try_from).collect()
+fn parse_entries(wire: Vec<wire::Entry>) -> Result<Vec<Entry>, Error> {
+    wire.into_iter().map(Entry::try_from).collect()
 }

@@ -2,6 +2,8 @@
 
 use common::path::RemotePath;
 use proto::trash::v1 as wire;
+use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::client::Client;
 use crate::error::Error;
@@ -27,8 +29,11 @@ impl Removal {
     }
 }
 
-/// What becomes of deleted or replaced content. Snapshots keep their files in every case.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+/// What becomes of deleted or replaced content. `nothing`: the path does not exist. `trash`, `history` and
+/// `history_or_trash`: the content is kept there. `trash_off`, `history_limit`, `quota` and `entry_limit`: it is not
+/// kept, for that reason. Snapshots keep their files in every case.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Fate {
     /// The supernodes have named a fate that this release does not know.

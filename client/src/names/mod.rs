@@ -23,13 +23,13 @@ mod tree;
 mod user;
 
 pub use crate::model::{
-    ClusterState, DiskInfo, DiskMoves, Durability, Entry, EntryKind, Evenness, GroupState, Installation, Load, Member,
-    NodeInfo, NodeState, Repair, RepairStep, Replication, VotePolicy,
+    ClusterState, DiskInfo, DiskMoves, Durability, Entry, EntryDetails, EntryKind, Evenness, GroupState, Installation,
+    Load, Member, NodeInfo, NodeState, Repair, RepairStep, Replication, VotePolicy,
 };
 pub use crate::status::{
     BrokenLink, LimitingDisk, LinkPort, PatchStatus, ProcessKind, Report, Safety, SnapshotStatus, SpaceStatus,
 };
-pub use browse::{BrowseOptions, DetailedEntry, EntryDetails, ListOrder, SearchOptions};
+pub use browse::{BrowseOptions, ListOrder, SearchOptions};
 pub use bucket::Bucket;
 pub use damage::{DamageReport, DamageState, DamagedCopy};
 pub use delete::{DeleteOptions, Deleted};

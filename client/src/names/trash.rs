@@ -9,6 +9,7 @@ use proto::error::ErrorCode;
 use proto::names::v1::EntryKind;
 use proto::trash::v1 as wire;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::{Entry, Pages};
 use crate::client::Client;
@@ -18,7 +19,7 @@ use crate::json;
 /// A deleted or replaced file, or a deleted directory, that can be restored.
 ///
 /// A *part* is a file or directory inside a deleted directory. It has the id and the times of that directory.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct TrashItem {
     /// The id by which it is restored.
@@ -27,21 +28,27 @@ pub struct TrashItem {
     pub kind: &'static str,
     /// The original path.
     #[serde(serialize_with = "json::text")]
+    #[schema(value_type = String)]
     pub path: RemotePath,
     /// The version, for a file.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = u64)]
     pub version: Option<VersionId>,
     /// The length, for a file.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub size: Option<ByteCount>,
     /// The time since the deletion or replacement.
     #[serde(rename = "trashed_ago_millis", serialize_with = "json::millis")]
+    #[schema(value_type = u64)]
     pub trashed_ago: Duration,
     /// The time until the item is deleted permanently.
     #[serde(rename = "due_in_millis", serialize_with = "json::millis")]
+    #[schema(value_type = u64)]
     pub due_in: Duration,
     /// For a part, the original path of the deleted directory.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String)]
     pub inside: Option<String>,
     /// Whether a restore merges this deleted directory with a directory that now exists at its original path. The
     /// existing directory was created by an earlier restore of a part.
@@ -53,6 +60,7 @@ pub struct TrashItem {
     /// Why the item does not expire: `recovery` after the rebuild of a group, or `successor` while the file that
     /// replaced it cannot be read.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(ignore)]
     pub held: Option<String>,
     /// Whether the item is kept beyond its trash period.
     #[serde(skip)]

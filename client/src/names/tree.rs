@@ -43,7 +43,7 @@ impl Client {
 
     /// Finds the files below `path` that match `query`, page by page.
     pub fn search(&self, path: &RemotePath, query: SearchQuery) -> Pages {
-        self.search_pages(query.into_request(path), SearchOptions::default())
+        self.search_with(path, query, SearchOptions::default())
     }
 
     /// Creates a directory and its missing parents. An existing directory is not an error. If `metadata` is not empty,

@@ -8,6 +8,7 @@ use common::time::WallTime;
 use common::units::ByteCount;
 use proto::names::v1 as wire;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::client::Client;
 use crate::error::Error;
@@ -15,8 +16,9 @@ use crate::json;
 use crate::routing::CallSpec;
 
 /// The permissions of a user beyond their own buckets.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
+#[schema(as = UserRole)]
 pub enum Role {
     /// No further permissions.
     User,
@@ -25,9 +27,10 @@ pub enum Role {
 }
 
 /// A user of the installation.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 pub struct User {
     /// The id, which does not change when the user is renamed.
+    #[schema(value_type = u64)]
     pub id: UserId,
     /// The login name, and the name of the bucket that is created with the user.
     pub name: String,
@@ -37,15 +40,18 @@ pub struct User {
     pub enabled: bool,
     /// The storage quota; `None` for no limit.
     #[serde(rename = "quota_bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = Option<u64>, required)]
     pub quota: Option<ByteCount>,
     /// The space in use.
     #[serde(rename = "used_bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub used: ByteCount,
     /// The number of files and directories in the user's buckets, including the trash. Each KiB of their metadata
     /// counts as one more entry.
     pub entries: u64,
     /// The time of creation.
     #[serde(rename = "created_millis")]
+    #[schema(value_type = u64)]
     pub created: WallTime,
     /// Whether the user logs in through the identity provider, and has no password.
     #[serde(skip)]

@@ -4,11 +4,10 @@
 //! of sequence numbers that each fit into one call. The page token is the highest sequence number not yet covered.
 
 use client::Client;
-use client::access::{self, AuditFilter};
+use client::access::{AuditFilter, AuditRecord};
 use common::time::WallTime;
-use serde::{Deserialize, Serialize};
-use time::UtcDateTime;
-use utoipa::{IntoParams, ToSchema};
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 use super::input::parse_path;
 use super::page::{Page, parse_limit};
@@ -19,54 +18,6 @@ use crate::problem::Problem;
 /// The maximum number of calls for one page. A window that does not fit into one call is halved. This limit allows
 /// enough halvings to reach a window of one record, so every page makes progress.
 const SCANS_MAX: u32 = 32;
-
-/// One request. Fields that are unknown or do not apply are empty. The texts come from other users.
-#[derive(Serialize, ToSchema)]
-pub(super) struct AuditRecord {
-    /// The position in the log.
-    sequence: u64,
-    #[schema(format = DateTime)]
-    time: String,
-    user: String,
-    access_key_id: String,
-    /// The client's IP address.
-    address: String,
-    /// For example `upload` or `grant.add`.
-    action: String,
-    path: String,
-    /// The new path of a move or restore, or an object such as `user:NAME`.
-    target: String,
-    /// Further parameters. The wording may change.
-    detail: String,
-    /// `ok` or `denied`.
-    outcome: &'static str,
-    request_id: String,
-}
-
-impl From<access::AuditRecord> for AuditRecord {
-    fn from(record: access::AuditRecord) -> Self {
-        Self {
-            sequence: record.sequence,
-            time: format_rfc3339(record.time),
-            user: record.user,
-            access_key_id: record.access_key_id,
-            address: record.address,
-            action: record.action,
-            path: record.path,
-            target: record.target,
-            detail: record.detail,
-            outcome: if record.denied { "denied" } else { "ok" },
-            request_id: record.request_id,
-        }
-    }
-}
-
-fn format_rfc3339(time: WallTime) -> String {
-    let nanos = i128::from(time.as_millis()) * 1_000_000;
-    let time = UtcDateTime::from_unix_timestamp_nanos(nanos).unwrap_or(UtcDateTime::MAX);
-    let (hour, minute, second, milli) = time.as_hms_milli();
-    format!("{}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z", time.date())
-}
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]

@@ -1,10 +1,10 @@
 //! Copies and moves files and directories.
 
+use client::names::Entry;
 use common::path::RemotePath;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::entries::Entry;
 use super::input::parse_path;
 use crate::auth::Caller;
 use crate::extract::Json;
@@ -69,13 +69,13 @@ pub(super) async fn move_entry(caller: Caller, Json(request): Json<Move>) -> Res
     refuse_snapshot(&caller, from.bucket()).await?;
     refuse_snapshot(&caller, to.bucket()).await?;
     if request.between_buckets {
-        return Ok(Json(copy::move_to(&caller, &from, &to, request.replace).await?.into()));
+        return Ok(Json(copy::move_to(&caller, &from, &to, request.replace).await?));
     }
     match caller.rename(&from, &to, request.replace).await {
         Err(error) if error.error_code() == client::ErrorCode::OtherBucket => {
             Err(Problem::from(error).hint("set `between_buckets` to copy the files and then delete them"))
         }
-        moved => Ok(Json(moved?.into())),
+        moved => Ok(Json(moved?)),
     }
 }
 

@@ -2,126 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use client::names::{self, BrowseOptions, ListOptions, ListOrder, SearchOptions};
-use common::ids::VersionId;
+use client::names::{self, BrowseOptions, Entry, ListOptions, ListOrder, SearchOptions};
 use common::time::WallTime;
 use common::units::ByteCount;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
 use super::input::{parse_path, parse_path_or_root};
 use super::page::{Page, parse_limit};
-use super::rights::Right;
 use crate::auth::Caller;
 use crate::extract::{Json, Query};
 use crate::problem::Problem;
-
-/// A file, directory or bucket. Only a file has `version`, `size`, `digest` and `clusters`.
-#[derive(Serialize, ToSchema)]
-pub(super) struct Entry {
-    kind: EntryKind,
-    path: String,
-    owner: String,
-    /// The time of storing.
-    modified_millis: u64,
-    /// The modification time that the writer has recorded, or else the time of storing. Negative before 1970.
-    mtime_millis: i64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    version: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    size: Option<u64>,
-    /// The BLAKE3 digest of the content, in hexadecimal. If `metadata` has the key `dbfs.parts`, it is instead a digest
-    /// of the parts' digests, or a provisional digest of recent small writes.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    digest: Option<String>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    metadata: BTreeMap<String, String>,
-    /// The names of the clusters that store the file.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    clusters: Vec<String>,
-    /// Present if the content is lost.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    lost: bool,
-    /// Present if the request has `details=true`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    details: Option<EntryDetails>,
-}
-
-#[derive(Serialize, ToSchema)]
-struct EntryDetails {
-    /// The number of files at any depth below a directory or bucket. Absent unless the caller may list all of it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    files: Option<u64>,
-    /// The total size of those files.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    bytes: Option<u64>,
-    /// The caller's rights at the path.
-    rights: Vec<Right>,
-    /// Whether a user or a group has a grant at exactly this path. False without the `manage` right.
-    granted: bool,
-    /// Whether an unexpired share link that the caller may revoke leads to exactly this path.
-    linked: bool,
-    /// Whether unexpired share links that the caller did not create lead to this path or below it. False without the
-    /// `delete` right, and with the `manage` right, which allows listing them.
-    hidden_links: bool,
-    /// The same for grants to anyone but the caller.
-    hidden_grants: bool,
-}
-
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-enum EntryKind {
-    File,
-    Directory,
-    Bucket,
-}
-
-impl From<names::Entry> for Entry {
-    fn from(entry: names::Entry) -> Self {
-        let (version, digest, lost) = (entry.version(), entry.digest(), entry.is_lost());
-        let mtime_millis = entry.mtime_millis();
-        let (kind, size, clusters) = match entry.kind {
-            names::EntryKind::File { size, clusters, .. } => (EntryKind::File, Some(size.get()), clusters),
-            names::EntryKind::Directory => (EntryKind::Directory, None, Vec::new()),
-            names::EntryKind::Bucket => (EntryKind::Bucket, None, Vec::new()),
-        };
-        Self {
-            kind,
-            path: entry.path.to_string(),
-            owner: entry.owner,
-            modified_millis: entry.modified.as_millis(),
-            mtime_millis,
-            version: version.map(VersionId::get),
-            size,
-            digest: digest.map(|digest| digest.to_string()),
-            metadata: entry.metadata,
-            clusters,
-            lost,
-            details: None,
-        }
-    }
-}
-
-impl From<names::DetailedEntry> for Entry {
-    fn from(found: names::DetailedEntry) -> Self {
-        let details = found.details.map(|details| EntryDetails {
-            files: details.files,
-            bytes: details.size.map(ByteCount::get),
-            rights: Right::split(details.rights),
-            granted: details.granted,
-            linked: details.linked,
-            hidden_links: details.hidden_links,
-            hidden_grants: details.hidden_grants,
-        });
-        Self { details, ..found.entry.into() }
-    }
-}
 
 #[derive(Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
@@ -259,8 +150,8 @@ pub(super) struct StatQuery {
 pub(super) async fn stat_entry(caller: Caller, Query(query): Query<StatQuery>) -> Result<Json<Entry>, Problem> {
     let path = parse_path(&query.path)?;
     Ok(Json(match query.details {
-        Some(true) => caller.stat_with_details(&path).await?.into(),
-        _ => caller.stat(&path).await?.into(),
+        Some(true) => caller.stat_with_details(&path).await?,
+        _ => caller.stat(&path).await?,
     }))
 }
 
@@ -275,5 +166,5 @@ pub(super) struct NewDirectory {
 #[utoipa::path(post, path = "/api/v1/directories", tag = "files", request_body = NewDirectory,
     responses((status = OK, description = "The directory, which may have existed before", body = Entry)))]
 pub(super) async fn create_directory(caller: Caller, Json(new): Json<NewDirectory>) -> Result<Json<Entry>, Problem> {
-    Ok(Json(caller.make_directory(&parse_path(&new.path)?, BTreeMap::new()).await?.into()))
+    Ok(Json(caller.make_directory(&parse_path(&new.path)?, BTreeMap::new()).await?))
 }

@@ -1,6 +1,6 @@
 //! Tells whether content would be kept, so that a client can say so before its user agrees to a change.
 
-use client::names::{self, Removal};
+use client::names::{Fate, Removal};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -8,38 +8,6 @@ use super::input::parse_path;
 use crate::auth::Caller;
 use crate::extract::{Json, Query};
 use crate::problem::Problem;
-
-/// `nothing`: the path does not exist. `trash`, `history` and `history_or_trash`: the content is kept there.
-/// `trash_off`, `history_limit`, `quota` and `entry_limit`: it is not kept, for that reason.
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Fate {
-    Unknown,
-    Nothing,
-    Trash,
-    History,
-    HistoryOrTrash,
-    TrashOff,
-    HistoryLimit,
-    Quota,
-    EntryLimit,
-}
-
-impl From<names::Fate> for Fate {
-    fn from(fate: names::Fate) -> Self {
-        match fate {
-            names::Fate::Nothing => Self::Nothing,
-            names::Fate::Trash => Self::Trash,
-            names::Fate::History => Self::History,
-            names::Fate::HistoryOrTrash => Self::HistoryOrTrash,
-            names::Fate::TrashOff => Self::TrashOff,
-            names::Fate::HistoryLimit => Self::HistoryLimit,
-            names::Fate::Quota => Self::Quota,
-            names::Fate::EntryLimit => Self::EntryLimit,
-            _ => Self::Unknown,
-        }
-    }
-}
 
 #[derive(Serialize, ToSchema)]
 pub(super) struct Forecast {
@@ -72,5 +40,5 @@ pub(super) async fn forecast_removal(
 ) -> Result<Json<Forecast>, Problem> {
     let mut removal = Removal::by_writing(query.files.unwrap_or(0), query.bytes.unwrap_or(0));
     removal.several |= query.several;
-    Ok(Json(Forecast { fate: caller.forecast(&parse_path(&query.path)?, removal).await?.into() }))
+    Ok(Json(Forecast { fate: caller.forecast(&parse_path(&query.path)?, removal).await? }))
 }

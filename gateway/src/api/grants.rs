@@ -1,64 +1,15 @@
 //! The rights of users, groups and everyone at paths.
 
-use client::access::{self, GrantKind, Grantee};
-use serde::{Deserialize, Serialize};
+use client::access::{Explanation, Grant, GrantKind, Grantee, Right};
+use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
 use super::input::{parse_path, parse_path_or_root, parse_user};
-use super::keys::AccessKey;
 use super::output::Changed;
 use super::page::Page;
-use super::rights::Right;
 use crate::auth::Caller;
 use crate::extract::{Json, Query};
 use crate::problem::Problem;
-
-/// The rights of a user, a group or everyone at and below a path.
-#[derive(Serialize, ToSchema)]
-pub(super) struct Grant {
-    path: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    user: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    group: Option<String>,
-    /// Present if anyone has the rights, also without a login.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    everyone: bool,
-    rights: Vec<Right>,
-    /// Present if the grant has no effect, because the installation or the bucket forbids public access.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    suspended: bool,
-    /// Present if the grant belongs to the file or directory, and not to its path.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    share: bool,
-    /// Present if the shared entry is deleted. Restoring it resumes the share.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    paused: bool,
-}
-
-impl From<access::Grant> for Grant {
-    fn from(grant: access::Grant) -> Self {
-        let access::Grant { suspended, share, paused, .. } = grant;
-        let everyone = grant.grantee == Grantee::Everyone;
-        let (user, group) = match grant.grantee {
-            Grantee::User(name) => (Some(name), None),
-            Grantee::Group(name) => (None, Some(name)),
-            _ => (None, None),
-        };
-        Self {
-            path: grant.path.to_string(),
-            user,
-            group,
-            everyone,
-            rights: Right::split(grant.rights),
-            suspended,
-            share,
-            paused,
-        }
-    }
-}
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -143,22 +94,6 @@ pub(super) struct ExplainQuery {
     user: Option<String>,
 }
 
-#[derive(Serialize, ToSchema)]
-pub(super) struct Explanation {
-    path: String,
-    user: String,
-    /// The effective rights.
-    rights: Vec<Right>,
-    admin: bool,
-    /// Whether the user owns the bucket.
-    owner: bool,
-    disabled: bool,
-    /// The grants to the user, their groups and everyone at the path and its ancestors.
-    grants: Vec<Grant>,
-    /// The caller's access key, which limits the rights.
-    key: Option<AccessKey>,
-}
-
 /// Shows a user's rights at a path, and the rules that give them.
 #[utoipa::path(get, path = "/api/v1/grants/explain", tag = "grants", params(ExplainQuery),
     responses((status = OK, description = "The rights", body = Explanation)))]
@@ -167,15 +102,5 @@ pub(super) async fn explain_rights(
     Query(query): Query<ExplainQuery>,
 ) -> Result<Json<Explanation>, Problem> {
     let path = parse_path(&query.path)?;
-    let explanation = caller.explain_rights(&path, parse_user(query.user.as_deref())?).await?;
-    Ok(Json(Explanation {
-        path: path.to_string(),
-        user: explanation.user,
-        rights: Right::split(explanation.rights),
-        admin: explanation.admin,
-        owner: explanation.owner,
-        disabled: explanation.disabled,
-        grants: explanation.grants.into_iter().map(Grant::from).collect(),
-        key: explanation.key.map(AccessKey::from),
-    }))
+    Ok(Json(caller.explain_rights(&path, parse_user(query.user.as_deref())?).await?))
 }

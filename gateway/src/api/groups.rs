@@ -1,8 +1,8 @@
 //! Groups of users.
 
 use axum::http::StatusCode;
-use client::access;
-use serde::{Deserialize, Serialize};
+use client::access::Group;
+use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
 use super::output::Changed;
@@ -10,19 +10,6 @@ use super::page::Page;
 use crate::auth::Caller;
 use crate::extract::{Json, Path, Query};
 use crate::problem::Problem;
-
-#[derive(Serialize, ToSchema)]
-pub(super) struct Group {
-    name: String,
-    /// Login names.
-    members: Vec<String>,
-}
-
-impl From<access::Group> for Group {
-    fn from(group: access::Group) -> Self {
-        Self { name: group.name, members: group.members }
-    }
-}
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]

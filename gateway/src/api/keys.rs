@@ -3,52 +3,15 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use client::access::{self, KeyCredentials, Rights};
-use common::time::WallTime;
+use client::access::{self, AccessKey, KeyCredentials, Right, Rights};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::input::{UserQuery, parse_path_or_root, parse_user};
-use super::output::millis;
 use super::page::Page;
-use super::rights::Right;
 use crate::auth::Caller;
 use crate::extract::{Json, Path, Query};
 use crate::problem::Problem;
-
-#[derive(Serialize, ToSchema)]
-pub(super) struct AccessKey {
-    access_key_id: String,
-    /// A label; may be empty.
-    name: String,
-    user: String,
-    /// The key works only at and below this path.
-    path: String,
-    /// These rights apply only where the user has them too.
-    rights: Vec<Right>,
-    created_millis: u64,
-    /// 0 if the key has expired, and null if it never expires.
-    #[schema(required)]
-    expires_in_millis: Option<u64>,
-    /// When the key last logged in. Null if no use is recorded.
-    #[schema(required)]
-    last_used_millis: Option<u64>,
-}
-
-impl From<access::AccessKey> for AccessKey {
-    fn from(key: access::AccessKey) -> Self {
-        Self {
-            access_key_id: key.id,
-            name: key.name,
-            user: key.user,
-            path: key.path.to_string(),
-            rights: Right::split(key.rights),
-            created_millis: key.created.as_millis(),
-            expires_in_millis: key.expires_in.map(millis),
-            last_used_millis: key.last_used.map(WallTime::as_millis),
-        }
-    }
-}
 
 /// Lists the access keys of one user, including expired keys.
 #[utoipa::path(get, path = "/api/v1/keys", tag = "keys", params(UserQuery),
@@ -109,7 +72,7 @@ pub(super) async fn create_key(
     let created = caller.create_key(key).await?;
     let status = if created.existed { StatusCode::OK } else { StatusCode::CREATED };
     let secret_access_key = created.credentials.secret().to_owned();
-    Ok((status, Json(CreatedKey { key: created.key.into(), secret_access_key })))
+    Ok((status, Json(CreatedKey { key: created.key, secret_access_key })))
 }
 
 /// Revokes an access key and stops its transfers.

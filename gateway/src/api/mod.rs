@@ -1,13 +1,12 @@
 //! The JSON routes of the REST API, one file per resource.
 //!
 //! Invariant: handlers check no permissions. They call the supernodes with the caller's credentials, so the caller has
-//! the same rights as with the CLI. This module defines its own JSON types, so that a change in `client` cannot change
-//! the API. The doc comments of these types appear in `/openapi.json`.
+//! the same rights as with the CLI. Replies are the types of `client`, which `--json` prints too. This module defines
+//! the requests, and the replies that only REST has. The doc comments of all these types appear in `/openapi.json`.
 
 mod input;
 mod output;
 pub(crate) mod page;
-mod rights;
 
 mod audit;
 mod buckets;

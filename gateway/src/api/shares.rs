@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::StatusCode;
-use client::access;
+use client::access::{self, Share};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -14,41 +14,6 @@ use crate::auth::Caller;
 use crate::extract::{Json, Path, Query};
 use crate::problem::Problem;
 use crate::state::Gateway;
-
-#[derive(Serialize, ToSchema)]
-pub(super) struct Share {
-    id: String,
-    /// The creator. The link ends permanently when this user loses the rights that it gives.
-    user: String,
-    path: String,
-    directory: bool,
-    /// Whether the link accepts uploads instead of allowing downloads.
-    upload: bool,
-    /// Null if unlimited.
-    #[schema(required)]
-    max_downloads: Option<u64>,
-    downloads: u64,
-    created_millis: u64,
-    expires_in_millis: u64,
-    has_password: bool,
-}
-
-impl From<access::Share> for Share {
-    fn from(share: access::Share) -> Self {
-        Self {
-            id: share.id,
-            user: share.user,
-            path: share.path,
-            directory: share.directory,
-            upload: share.upload,
-            max_downloads: share.max_downloads,
-            downloads: share.downloads,
-            created_millis: share.created.as_millis(),
-            expires_in_millis: share.expires_in_millis,
-            has_password: share.has_password,
-        }
-    }
-}
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -123,7 +88,7 @@ pub(super) async fn create_share(
     (share.max_downloads, share.upload) = (new.max_downloads, new.upload);
     let created = caller.create_share(share).await?;
     let url = format!("{}/s/{}", gateway.url, created.secret);
-    Ok((StatusCode::CREATED, Json(CreatedShare { share: created.share.into(), secret: created.secret, url })))
+    Ok((StatusCode::CREATED, Json(CreatedShare { share: created.share, secret: created.secret, url })))
 }
 
 /// Revokes a link that the caller has created or manages, and stops its transfers.

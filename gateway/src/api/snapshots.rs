@@ -1,7 +1,7 @@
 //! Lists, creates, locks, deletes, compares and restores snapshots. The routes for files read them as `/BUCKET@NAME`.
 
 use axum::http::StatusCode;
-use client::snapshots::{self, DiffRequest, DifferenceKind, SnapshotPath};
+use client::snapshots::{DiffRequest, Difference, Snapshot, SnapshotPath, SnapshotRestore};
 use common::time::WallTime;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -11,76 +11,6 @@ use super::page::Page;
 use crate::auth::Caller;
 use crate::extract::{Json, Path, Query};
 use crate::problem::Problem;
-
-/// A fixed state of a whole bucket.
-#[derive(Serialize, ToSchema)]
-pub(super) struct Snapshot {
-    name: String,
-    created_millis: u64,
-    /// Null if the schedule took it.
-    #[schema(required)]
-    user: Option<String>,
-    /// `hourly`, `daily`, `weekly` or `monthly`. Null if a user took it.
-    #[schema(required)]
-    period: Option<String>,
-    files: u64,
-    bytes: u64,
-    /// The space that only this snapshot holds. Only the list reports it.
-    exclusive_bytes: u64,
-    /// Set while nobody can delete it.
-    #[schema(required)]
-    locked_until_millis: Option<u64>,
-}
-
-impl From<snapshots::Snapshot> for Snapshot {
-    fn from(snapshot: snapshots::Snapshot) -> Self {
-        Self {
-            name: snapshot.name,
-            created_millis: snapshot.created.as_millis(),
-            user: snapshot.user,
-            period: snapshot.period,
-            files: snapshot.files,
-            bytes: snapshot.size.get(),
-            exclusive_bytes: snapshot.exclusive.get(),
-            locked_until_millis: snapshot.locked_until.map(WallTime::as_millis),
-        }
-    }
-}
-
-/// The progress of a restore.
-#[derive(Serialize, ToSchema)]
-pub(super) struct SnapshotRestore {
-    from: String,
-    to: String,
-    /// The snapshot that was taken first. It identifies the restore.
-    undo_snapshot: String,
-    finished: bool,
-    restored_files: u64,
-    restored_bytes: u64,
-    /// The files that were deleted because the snapshot lacks them.
-    deleted_files: u64,
-    /// The files that were not restored because their content is lost.
-    lost_files: u64,
-    /// Why the restore cannot continue now.
-    #[schema(required)]
-    waits_for: Option<String>,
-}
-
-impl From<snapshots::SnapshotRestore> for SnapshotRestore {
-    fn from(restore: snapshots::SnapshotRestore) -> Self {
-        Self {
-            from: restore.from,
-            to: restore.to,
-            undo_snapshot: restore.undo_snapshot,
-            finished: restore.finished,
-            restored_files: restore.restored_files,
-            restored_bytes: restore.restored.get(),
-            deleted_files: restore.deleted_files,
-            lost_files: restore.lost_files,
-            waits_for: restore.waits_for,
-        }
-    }
-}
 
 #[derive(Serialize, ToSchema)]
 pub(super) struct SnapshotList {
@@ -107,10 +37,10 @@ pub(super) struct SnapshotList {
 pub(super) async fn list_snapshots(caller: Caller, Path(name): Path<String>) -> Result<Json<SnapshotList>, Problem> {
     let list = caller.snapshots(&name).await?;
     Ok(Json(SnapshotList {
-        items: list.snapshots.into_iter().map(Snapshot::from).collect(),
+        items: list.snapshots,
         next_page_token: None,
         held_bytes: list.held.get(),
-        restore: list.restore.map(SnapshotRestore::from),
+        restore: list.restore,
         schedule: list.schedule.to_string(),
         overdue: list.overdue,
     }))
@@ -139,7 +69,7 @@ pub(super) async fn create_snapshot(
         return Err(Problem::invalid("the snapshot name is empty"));
     }
     let lock = new.locked_until_millis.map(WallTime::from_millis);
-    Ok((StatusCode::CREATED, Json(caller.create_snapshot(&bucket, new.name.as_deref(), lock).await?.into())))
+    Ok((StatusCode::CREATED, Json(caller.create_snapshot(&bucket, new.name.as_deref(), lock).await?)))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -159,7 +89,7 @@ pub(super) async fn lock_snapshot(
     Path((bucket, name)): Path<(String, String)>,
     Json(lock): Json<SnapshotLock>,
 ) -> Result<Json<Snapshot>, Problem> {
-    Ok(Json(caller.lock_snapshot(&bucket, &name, WallTime::from_millis(lock.locked_until_millis)).await?.into()))
+    Ok(Json(caller.lock_snapshot(&bucket, &name, WallTime::from_millis(lock.locked_until_millis)).await?))
 }
 
 /// Deletes a snapshot permanently.
@@ -184,28 +114,6 @@ pub(super) struct DiffQuery {
     to: Option<String>,
     /// The `next_page_token` of the previous page.
     page_token: Option<String>,
-}
-
-/// An added or deleted directory is followed by all of its content, and a moved one only by the changes in it.
-#[derive(Serialize, ToSchema)]
-pub(super) struct Difference {
-    /// `added`, `changed`, `moved` or `deleted`.
-    #[schema(value_type = String)]
-    kind: DifferenceKind,
-    /// Without the name of a snapshot.
-    path: String,
-    /// The earlier path of a moved entry.
-    #[schema(required)]
-    from_path: Option<String>,
-    directory: bool,
-    /// The size of a file; the last size for a deleted one.
-    size: u64,
-}
-
-impl From<snapshots::Difference> for Difference {
-    fn from(snapshots::Difference { kind, path, from_path, directory, size, .. }: snapshots::Difference) -> Self {
-        Self { kind, path, from_path, directory, size: size.get() }
-    }
 }
 
 /// Lists what was added, changed, moved and deleted since a snapshot.
@@ -245,5 +153,5 @@ pub(super) async fn restore_snapshot(
     Json(request): Json<NewRestore>,
 ) -> Result<(StatusCode, Json<SnapshotRestore>), Problem> {
     let (from, to) = (parse_path(&request.from)?, request.to.as_deref().map(str::parse).transpose()?);
-    Ok((StatusCode::ACCEPTED, Json(caller.begin_restore(&from, to.as_ref()).await?.into())))
+    Ok((StatusCode::ACCEPTED, Json(caller.begin_restore(&from, to.as_ref()).await?)))
 }

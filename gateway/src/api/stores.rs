@@ -1,6 +1,6 @@
 //! Key-value stores. The gateway lists them, but does not serve their keys.
 
-use client::kv::{self, ReplicaInfo, ShardInfo, StoreInfo};
+use client::kv::{ReplicaInfo, ShardInfo, StoreInfo, StoreState};
 use common::units::ByteCount;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -34,20 +34,6 @@ pub(super) struct Store {
     shards: Vec<Shard>,
 }
 
-/// A store is degraded if a shard lacks a replica, unavailable if a shard has no leader, and lost if a shard has lost
-/// its data. Only its cluster knows an unregistered store.
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-enum StoreState {
-    Starting,
-    Healthy,
-    Degraded,
-    Unavailable,
-    Unknown,
-    Lost,
-    Unregistered,
-}
-
 #[derive(Serialize, ToSchema)]
 struct Shard {
     index: u32,
@@ -58,26 +44,7 @@ struct Shard {
     bytes: u64,
     /// Whether too few replicas have data for the shard to elect a leader again.
     lost: bool,
-    replicas: Vec<ShardReplica>,
-}
-
-#[derive(Serialize, ToSchema)]
-struct ShardReplica {
-    node: String,
-    state: ShardReplicaState,
-    /// Whether another replica is replacing it.
-    leaving: bool,
-    /// Why it cannot run; may be empty. Only administrators see it.
-    error: String,
-}
-
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-enum ShardReplicaState {
-    Down,
-    Joining,
-    Follower,
-    Leader,
+    replicas: Vec<ReplicaInfo>,
 }
 
 impl From<StoreInfo> for Store {
@@ -91,15 +58,7 @@ impl From<StoreInfo> for Store {
             keys: store.keys,
             bytes: store.bytes,
             usage_known: store.usage_known,
-            state: match store.state {
-                kv::StoreState::Starting => StoreState::Starting,
-                kv::StoreState::Healthy => StoreState::Healthy,
-                kv::StoreState::Degraded => StoreState::Degraded,
-                kv::StoreState::Unavailable => StoreState::Unavailable,
-                kv::StoreState::Lost => StoreState::Lost,
-                kv::StoreState::Unregistered => StoreState::Unregistered,
-                _ => StoreState::Unknown,
-            },
+            state: store.state,
             resp: store.resp,
             resp_tls: store.resp_tls,
             shards: store.shards.into_iter().map(Shard::from).collect(),
@@ -109,27 +68,14 @@ impl From<StoreInfo> for Store {
 
 impl From<ShardInfo> for Shard {
     fn from(shard: ShardInfo) -> Self {
-        let replicas = shard.replicas.into_iter().map(ShardReplica::from).collect();
         Self {
             index: shard.index,
             leader: shard.leader,
             keys: shard.keys,
             bytes: shard.bytes,
             lost: shard.lost,
-            replicas,
+            replicas: shard.replicas,
         }
-    }
-}
-
-impl From<ReplicaInfo> for ShardReplica {
-    fn from(replica: ReplicaInfo) -> Self {
-        let state = match replica.state {
-            kv::ReplicaState::Leader => ShardReplicaState::Leader,
-            kv::ReplicaState::Follower => ShardReplicaState::Follower,
-            kv::ReplicaState::Joining => ShardReplicaState::Joining,
-            _ => ShardReplicaState::Down,
-        };
-        Self { node: replica.node, state, leaving: replica.leaving, error: replica.error }
     }
 }
 

@@ -1,60 +1,14 @@
 //! Lists, restores and permanently deletes the items in the trash.
 
-use client::names;
-use common::ids::VersionId;
-use common::units::ByteCount;
+use client::names::{Entry, TrashItem};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::entries::Entry;
 use super::input::{SubtreeQuery, parse_path, parse_path_or_root};
-use super::output::millis;
 use super::page::Page;
 use crate::auth::Caller;
 use crate::extract::{Json, Query};
 use crate::problem::Problem;
-
-/// A deleted or replaced file, or a deleted directory with its content.
-#[derive(Serialize, ToSchema)]
-pub(super) struct TrashItem {
-    id: u64,
-    /// `file` or `directory`.
-    kind: &'static str,
-    /// The original path.
-    path: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    version: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    size: Option<u64>,
-    trashed_ago_millis: u64,
-    /// The time until permanent deletion.
-    due_in_millis: u64,
-    /// The path of the deleted directory that contains this entry. `id` then identifies that directory.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    inside: Option<String>,
-    /// Present if the content is lost.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    lost: bool,
-}
-
-impl From<names::TrashItem> for TrashItem {
-    fn from(item: names::TrashItem) -> Self {
-        Self {
-            lost: item.lost,
-            id: item.id,
-            kind: item.kind,
-            path: item.path.to_string(),
-            version: item.version.map(VersionId::get),
-            size: item.size.map(ByteCount::get),
-            trashed_ago_millis: millis(item.trashed_ago),
-            due_in_millis: millis(item.due_in),
-            inside: item.inside,
-        }
-    }
-}
 
 /// Lists the trash, newest first.
 #[utoipa::path(get, path = "/api/v1/trash", tag = "trash", params(SubtreeQuery),
@@ -64,7 +18,10 @@ pub(super) async fn list_trash(
     Query(query): Query<SubtreeQuery>,
 ) -> Result<Json<Page<TrashItem>>, Problem> {
     let pages = caller.trash_entries(&parse_path_or_root(query.path.as_deref())?);
-    Page::fetch(pages, query.page_token).await.map(Json)
+    let mut page = Page::<TrashItem>::fetch(pages, query.page_token).await?;
+    // Only `--json` has this field.
+    page.items.iter_mut().for_each(|item| item.held = None);
+    Ok(Json(page))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -93,7 +50,7 @@ pub(super) async fn restore_item(caller: Caller, Json(request): Json<Restore>) -
         }
     };
     let entry = common::task::spawn(restoring).await.map_err(Problem::internal)??;
-    Ok(Json(entry.into()))
+    Ok(Json(entry))
 }
 
 #[derive(Serialize, ToSchema)]

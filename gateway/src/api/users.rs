@@ -1,7 +1,7 @@
 //! Creates, lists, changes and removes users. Requests that contain a password do not implement `Debug`.
 
 use axum::http::{HeaderMap, StatusCode, header};
-use client::names;
+use client::names::{self, Role};
 use common::units::ByteCount;
 use proto::account::check_password;
 use proto::error::ErrorCode;
@@ -16,55 +16,17 @@ use crate::problem::Problem;
 
 #[derive(Serialize, ToSchema)]
 pub(super) struct User {
-    id: u64,
-    name: String,
-    role: UserRole,
-    /// Whether the user may log in.
-    enabled: bool,
-    /// Null if unlimited.
-    #[schema(required)]
-    quota_bytes: Option<u64>,
-    used_bytes: u64,
-    /// The number of files and directories, including the trash. Each KiB of metadata counts as an extra entry.
-    entries: u64,
-    created_millis: u64,
+    #[serde(flatten)]
+    #[schema(inline)]
+    user: names::User,
     /// Whether the user logs in through the identity provider, and has no password. Only lists have this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     single_sign_on: Option<bool>,
 }
 
-#[derive(Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-enum UserRole {
-    User,
-    Admin,
-}
-
 impl From<names::User> for User {
     fn from(user: names::User) -> Self {
-        Self {
-            id: user.id.get(),
-            name: user.name,
-            role: match user.role {
-                names::Role::User => UserRole::User,
-                names::Role::Admin => UserRole::Admin,
-            },
-            enabled: user.enabled,
-            quota_bytes: user.quota.map(ByteCount::get),
-            used_bytes: user.used.get(),
-            entries: user.entries,
-            created_millis: user.created.as_millis(),
-            single_sign_on: None,
-        }
-    }
-}
-
-impl From<UserRole> for names::Role {
-    fn from(role: UserRole) -> Self {
-        match role {
-            UserRole::User => Self::User,
-            UserRole::Admin => Self::Admin,
-        }
+        Self { user, single_sign_on: None }
     }
 }
 
@@ -72,7 +34,7 @@ impl From<UserRole> for names::Role {
 #[utoipa::path(get, path = "/api/v1/users", tag = "users",
     responses((status = OK, description = "The users", body = Page<User>)))]
 pub(super) async fn list_users(caller: Caller) -> Result<Json<Page<User>>, Problem> {
-    let listed = |user: names::User| User { single_sign_on: Some(user.single_sign_on), ..user.into() };
+    let listed = |user: names::User| User { single_sign_on: Some(user.single_sign_on), user };
     Ok(Json(Page::new(Vec::from_iter(caller.list_users().await?.into_iter().map(listed)), None)))
 }
 
@@ -84,7 +46,7 @@ pub(super) struct NewUser {
     #[schema(format = Password, min_length = 8)]
     password: String,
     /// Default: `user`.
-    role: Option<UserRole>,
+    role: Option<Role>,
     /// Default: unlimited.
     quota_bytes: Option<u64>,
 }
@@ -96,7 +58,7 @@ pub(super) async fn create_user(caller: Caller, Json(new): Json<NewUser>) -> Res
     let user = names::NewUser {
         name: new.name,
         password: new.password,
-        role: new.role.unwrap_or(UserRole::User).into(),
+        role: new.role.unwrap_or(Role::User),
         quota: new.quota_bytes.map(ByteCount::new),
     };
     Ok((StatusCode::CREATED, Json(caller.create_user(user).await?.into())))
@@ -110,7 +72,7 @@ pub(super) struct UserChange {
     #[serde(default, deserialize_with = "nullable")]
     #[schema(value_type = Option<u64>, example = 1_000_000_000)]
     quota_bytes: Option<Option<u64>>,
-    role: Option<UserRole>,
+    role: Option<Role>,
     enabled: Option<bool>,
     /// A new password revokes all logins of the user.
     #[schema(format = Password, min_length = 8)]
@@ -148,7 +110,7 @@ pub(super) async fn change_user(
         changed = Some(caller.set_quota(&name, quota.map(ByteCount::new)).await?);
     }
     if let Some(role) = change.role {
-        changed = Some(caller.set_role(&name, role.into()).await?);
+        changed = Some(caller.set_role(&name, role).await?);
     }
     if let Some(enabled) = change.enabled {
         changed = Some(caller.set_user_enabled(&name, enabled).await?);

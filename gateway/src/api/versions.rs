@@ -1,8 +1,9 @@
 //! Lists and restores the versions of files, including deleted files.
 
 use client::copy::CopyOptions;
+use client::names::Pages;
 use client::upload::Condition;
-use client::versions::{self, FileVersion};
+use client::versions::FileVersion;
 use common::ids::VersionId;
 use common::path::RemotePath;
 use serde::{Deserialize, Serialize};
@@ -13,58 +14,6 @@ use super::page::{Page, parse_limit};
 use crate::auth::Caller;
 use crate::extract::{Json, Query};
 use crate::problem::Problem;
-
-/// A version of a file, or a delete marker.
-#[derive(Serialize, ToSchema)]
-pub(super) struct Version {
-    path: String,
-    /// The S3 key. It is the path below the bucket, unless the file's name is an alias.
-    key: String,
-    version: u64,
-    size: u64,
-    /// When the version was written, or the file was deleted.
-    modified_millis: u64,
-    owner: String,
-    /// Whether this is the current version, or the newest delete marker of a deleted file.
-    latest: bool,
-    /// Whether this records a deletion. A delete marker has no content.
-    delete_marker: bool,
-    #[schema(required)]
-    retention: Option<Retention>,
-    /// Whether a legal hold prevents the deletion of this version.
-    legal_hold: bool,
-    /// Present if the content is lost.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    lost: bool,
-}
-
-/// The period in which object lock prevents the deletion of a version. It may have ended.
-#[derive(Serialize, ToSchema)]
-struct Retention {
-    /// Whether nobody can shorten the period.
-    compliance: bool,
-    until_millis: u64,
-}
-
-impl From<FileVersion> for Version {
-    fn from(listed: FileVersion) -> Self {
-        let retention =
-            |versions::Retention { compliance, until, .. }| Retention { compliance, until_millis: until.as_millis() };
-        Self {
-            path: listed.path.to_string(),
-            key: listed.key,
-            version: listed.version.get(),
-            size: listed.size.get(),
-            modified_millis: listed.modified.as_millis(),
-            owner: listed.owner,
-            latest: listed.latest,
-            delete_marker: listed.delete_marker,
-            retention: listed.retention.map(retention),
-            legal_hold: listed.legal_hold,
-            lost: listed.lost,
-        }
-    }
-}
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -81,26 +30,33 @@ pub(super) struct VersionsQuery {
 
 /// Lists the versions and delete markers of a file, newest first.
 #[utoipa::path(get, path = "/api/v1/versions", tag = "versions", params(VersionsQuery),
-    responses((status = OK, description = "One page of versions", body = Page<Version>)))]
+    responses((status = OK, description = "One page of versions", body = Page<FileVersion>)))]
 pub(super) async fn list_versions(
     caller: Caller,
     Query(query): Query<VersionsQuery>,
-) -> Result<Json<Page<Version>>, Problem> {
+) -> Result<Json<Page<FileVersion>>, Problem> {
     let pages = caller.versions(&parse_file_path(&query.path)?, Some(parse_limit(query.limit)?));
-    Page::fetch(pages, query.page_token).await.map(Json)
+    fetch_page(pages, query.page_token).await.map(Json)
 }
 
 /// Lists the deleted files below a directory, in order of key. Each item is the newest delete marker of a file.
 #[utoipa::path(get, path = "/api/v1/versions/deleted", tag = "versions", params(VersionsQuery),
-    responses((status = OK, description = "One page of delete markers", body = Page<Version>)))]
+    responses((status = OK, description = "One page of delete markers", body = Page<FileVersion>)))]
 pub(super) async fn list_deleted_files(
     caller: Caller,
     Query(query): Query<VersionsQuery>,
-) -> Result<Json<Page<Version>>, Problem> {
+) -> Result<Json<Page<FileVersion>>, Problem> {
     let pages = caller.versions_below(&parse_path(&query.path)?, Some(parse_limit(query.limit)?));
-    let mut page = Page::<Version>::fetch(pages, query.page_token).await?;
+    let mut page = fetch_page(pages, query.page_token).await?;
     page.items.retain(|item| item.latest && item.delete_marker);
     Ok(Json(page))
+}
+
+async fn fetch_page(pages: Pages<FileVersion>, token: Option<String>) -> Result<Page<FileVersion>, Problem> {
+    let mut page = Page::<FileVersion>::fetch(pages, token).await?;
+    // Only `--json` has this field.
+    page.items.iter_mut().for_each(|item| item.imported_id = None);
+    Ok(page)
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use client::access::{Share, ShareProof};
-use client::names::{BrowseOptions, DetailedEntry, Entry, ListOptions, ListOrder};
+use client::names::{BrowseOptions, Entry, ListOptions, ListOrder};
 use client::upload::Condition;
 use common::path::RemotePath;
 use headers::authorization::Basic;
@@ -96,9 +96,9 @@ struct LinkEntry {
     mtime_millis: i64,
 }
 
-impl From<DetailedEntry> for LinkEntry {
-    fn from(DetailedEntry { entry, details, .. }: DetailedEntry) -> Self {
-        let size = if entry.is_file() { Some(entry.size()) } else { details.and_then(|details| details.size) };
+impl From<Entry> for LinkEntry {
+    fn from(entry: Entry) -> Self {
+        let size = if entry.is_file() { Some(entry.size()) } else { entry.details.as_ref().and_then(|it| it.size) };
         Self {
             name: entry.path.name().unwrap_or_default().to_owned(),
             kind: if entry.is_file() { "file" } else { "directory" },

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use client::access::{AuditFilter, AuditRecord};
 use proto::error::ErrorCode;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::commands::preflight::parse_name;
 use crate::context::Context;
@@ -91,26 +91,13 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 
 fn print(console: &Console, record: &AuditRecord, is_first: bool) -> Result<(), Failure> {
     if console.is_json() {
-        return console.object(&json(record));
+        return console.object(&json!(record));
     }
     if is_first && console.is_screen() {
         let header = row(["TIME (UTC)", "USER", "ADDRESS", "OUTCOME", "ACTION", "OBJECT"]);
         console.line(&console.paint_out(Colour::Bold, &header))?;
     }
     console.line(&line(record))
-}
-
-const fn outcome(record: &AuditRecord) -> &'static str {
-    if record.denied { "denied" } else { "ok" }
-}
-
-fn json(record: &AuditRecord) -> Value {
-    let time = format!("{}.{:03}Z", human::date(record.time).replace(' ', "T"), record.time.as_millis() % 1000);
-    json!({
-        "sequence": record.sequence, "time": time, "user": record.user, "access_key_id": record.access_key_id,
-        "address": record.address, "action": record.action, "path": record.path, "target": record.target,
-        "detail": record.detail, "outcome": outcome(record), "request_id": record.request_id,
-    })
 }
 
 /// Formats a record. The text is escaped even if stdout is a pipe, so that no user can forge a line.
@@ -120,7 +107,8 @@ fn line(record: &AuditRecord) -> String {
         [("", &record.path), (arrow, &record.target), ("", &record.detail), ("with key ", &record.access_key_id)];
     let parts = parts.iter().filter(|(_, text)| !text.is_empty()).map(|(label, text)| format!("{label}{text}"));
     let (time, object) = (human::date(record.time), parts.collect::<Vec<_>>().join("  "));
-    human::plain(&row([&time, &record.user, &record.address, outcome(record), &record.action, &object]))
+    let outcome = if record.denied { "denied" } else { "ok" };
+    human::plain(&row([&time, &record.user, &record.address, outcome, &record.action, &object]))
 }
 
 /// The widths are fixed, because records are printed as they arrive.
@@ -141,7 +129,7 @@ mod tests {
         let path = "/a\n\u{1b}[32m\u{202e}";
         let record = AuditRecord::from(Record { source, path: path.to_owned(), denied: true, ..Record::default() });
         assert!(line(&record).ends_with(r"/a\n\u{1b}[32m\u{202e}"), "{}", line(&record));
-        let json = json(&record);
+        let json = json!(record);
         assert_eq!(json["time"], "1970-01-02T00:00:00.007Z");
         assert!(json["path"] == path && json["outcome"] == "denied", "{json}");
     }

@@ -17,7 +17,7 @@ use crate::transfer::remote::{parse_remotes, profile_of};
 use crate::transfer::resolve::{self, NestedSources};
 use crate::transfer::spool::SpoolStorage;
 use client::Client;
-use client::names::{BrowseOptions, DetailedEntry, Entry, ListOptions};
+use client::names::{BrowseOptions, Entry, ListOptions};
 
 /// A tree with fewer files takes fewer requests to list recursively than directory by directory.
 const SMALL_TREE_FILES: u64 = 10_000;
@@ -66,9 +66,9 @@ impl Usage {
     }
 
     /// The stored totals of a directory, if the caller may see them.
-    fn stored(found: &DetailedEntry) -> Option<Self> {
-        let details = found.details?;
-        Some(Self { path: found.entry.path.to_string(), bytes: details.size?.get(), files: details.files? })
+    fn stored(found: &Entry) -> Option<Self> {
+        let details = found.details.as_ref()?;
+        Some(Self { path: found.path.to_string(), bytes: details.size?.get(), files: details.files? })
     }
 
     fn add(&mut self, bytes: u64, files: u64) {
@@ -148,7 +148,7 @@ impl Report<'_> {
         further.details = true;
         let mut pages = self.client.browse(directory, ListOptions::default(), further);
         // The listing is in order of name, but the output is in order of path, in which `a-b` precedes `a/`.
-        let (mut usage, mut delayed) = (Usage::empty(directory), Vec::<DetailedEntry>::new());
+        let (mut usage, mut delayed) = (Usage::empty(directory), Vec::<Entry>::new());
         let mut page = Vec::new().into_iter();
         loop {
             let next = page.next();
@@ -164,11 +164,11 @@ impl Report<'_> {
                     continue;
                 }
             }
-            let is_due = |earlier: &mut DetailedEntry| {
-                next.as_ref().is_none_or(|next| format!("{}/", earlier.entry.path).as_str() < next.entry.path.as_str())
+            let is_due = |earlier: &mut Entry| {
+                next.as_ref().is_none_or(|next| format!("{}/", earlier.path).as_str() < next.path.as_str())
             };
             while let Some(child) = delayed.pop_if(is_due) {
-                let below = self.sum(root, &child.entry.path, Usage::stored(&child), depth.saturating_sub(1)).await?;
+                let below = self.sum(root, &child.path, Usage::stored(&child), depth.saturating_sub(1)).await?;
                 usage.add(below.bytes, below.files);
                 if depth > 0 {
                     self.print(&below)?;
@@ -176,8 +176,8 @@ impl Report<'_> {
             }
             match next {
                 None => return Ok(usage),
-                Some(found) if !found.entry.is_file() => delayed.push(found),
-                Some(DetailedEntry { entry, .. }) => {
+                Some(found) if !found.is_file() => delayed.push(found),
+                Some(entry) => {
                     usage.add(entry.size().get(), 1);
                     if self.shows_files {
                         self.print(&Usage::of_file(&entry))?;

@@ -337,7 +337,7 @@ async fn list(console: &Console, client: &Client, path: &RemotePath) -> Result<(
 async fn explain(console: &Console, client: &Client, path: &RemotePath, user: Option<&str>) -> Result<(), Failure> {
     let explanation = client.explain_rights(path, user).await?;
     if console.is_json() {
-        return console.document(&WithExtra { extra: json!({ "path": path.as_str() }), object: &explanation });
+        return console.document(&explanation);
     }
     let row = |(name, right): (&str, Rights)| {
         let decision = if explanation.rights.contains(right) { "allowed" } else { "denied" };

@@ -165,7 +165,7 @@ impl Listing<'_> {
         let mut pages = connection.client.browse(path, ListOptions { recursive, ..ListOptions::default() }, further);
         while let Some(page) = pages.next_page().await? {
             self.public.wait(self.context).await;
-            page.into_iter().try_for_each(|found| self.add(found.entry))?;
+            page.into_iter().try_for_each(|entry| self.add(entry))?;
             // Prints the batch now, so that the output is not delayed until the next page arrives.
             self.print_batch()?;
         }

@@ -157,7 +157,7 @@ impl Listed {
 }
 
 async fn fetch_details(client: &Client, path: &RemotePath) -> Option<EntryDetails> {
-    client.stat_with_details(path).await.ok()?.details
+    client.stat_with_details(path).await.ok()?.details.map(|details| *details)
 }
 
 fn warn_about_hidden(console: &Console, verb: Verb, path: &RemotePath, details: EntryDetails) {

@@ -247,12 +247,13 @@ export interface components {
         Grant: {
             everyone?: boolean;
             group?: string;
+            user?: string;
+        } & {
             path: string;
             paused?: boolean;
             rights: components["schemas"]["Right"][];
             share?: boolean;
             suspended?: boolean;
-            user?: string;
         };
         GrantChange: {
             add?: components["schemas"]["Right"][];
@@ -501,16 +502,17 @@ export interface components {
             total?: number;
         };
         Page_Grant: {
-            items: {
+            items: ({
                 everyone?: boolean;
                 group?: string;
+                user?: string;
+            } & {
                 path: string;
                 paused?: boolean;
                 rights: components["schemas"]["Right"][];
                 share?: boolean;
                 suspended?: boolean;
-                user?: string;
-            }[];
+            })[];
             next_page_token: string | null;
             total?: number;
         };
@@ -603,7 +605,7 @@ export interface components {
             total?: number;
         };
         Page_User: {
-            items: {
+            items: ({
                 created_millis: number;
                 enabled: boolean;
                 entries: number;
@@ -611,9 +613,10 @@ export interface components {
                 name: string;
                 quota_bytes: number | null;
                 role: components["schemas"]["UserRole"];
-                single_sign_on?: boolean | null;
                 used_bytes: number;
-            }[];
+            } & {
+                single_sign_on?: boolean | null;
+            })[];
             next_page_token: string | null;
             total?: number;
         };
@@ -889,8 +892,9 @@ export interface components {
             name: string;
             quota_bytes: number | null;
             role: components["schemas"]["UserRole"];
-            single_sign_on?: boolean | null;
             used_bytes: number;
+        } & {
+            single_sign_on?: boolean | null;
         };
         UserChange: {
             current_password?: string | null;

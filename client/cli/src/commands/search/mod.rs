@@ -88,9 +88,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let mut public = PublicPaths::look_up(&connection.client, [&path]);
     let mut pages = connection.client.search_with(&path, query, options);
     while left > 0
-        && let Some(page) = pages.next_page().await?
+        && let Some(mut page) = pages.next_page().await?
     {
-        let mut page: Vec<Entry> = page.into_iter().map(|found| found.entry).collect();
         page.retain(|file| filter.matches(&path, file));
         page.truncate(left);
         left -= page.len();

@@ -1,27 +1,28 @@
-//! Sets of rights as JSON arrays.
+//! The elements of a set of rights in JSON.
 
-use client::access::Rights;
-use serde::{Deserialize, Serialize};
+use proto::rights::Rights;
+use serde::Deserialize;
 use utoipa::ToSchema;
 
 /// No right implies another.
-#[derive(Clone, Copy, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Right {
+pub enum Right {
+    /// [`Rights::LIST`].
     List,
+    /// [`Rights::READ`].
     Read,
+    /// [`Rights::WRITE`].
     Write,
+    /// [`Rights::DELETE`].
     Delete,
+    /// [`Rights::MANAGE`].
     Manage,
 }
 
 impl Right {
-    pub(super) fn split(rights: Rights) -> Vec<Self> {
-        let all = [Self::List, Self::Read, Self::Write, Self::Delete, Self::Manage];
-        all.into_iter().filter(|right| rights.contains(right.as_set())).collect()
-    }
-
-    pub(super) fn join(rights: &[Self]) -> Rights {
+    /// The set of `rights`.
+    pub fn join(rights: &[Self]) -> Rights {
         rights.iter().fold(Rights::NONE, |set, right| set.union(right.as_set()))
     }
 
