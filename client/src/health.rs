@@ -23,12 +23,11 @@ use common::human;
 use proto::{no_key, no_space};
 use serde::Serialize;
 
-use crate::names::{
-    ClusterState, DiskInfo, GroupState, Installation, Member, NodeInfo, NodeState, Repair, Replication,
-};
-use crate::status::REPORT_AGE_MAX;
+use crate::model::REPORT_AGE_MAX;
+use crate::names::{ClusterState, DiskInfo, GroupState, Member, NodeInfo, NodeState, Repair, Replication, Report};
 
 pub use crate::status::members;
+pub use document::StatusDocument;
 pub use tolerance::{FaultTolerance, MayFail};
 
 /// The reason that a draining cluster gives for refusing new files.
@@ -49,7 +48,7 @@ pub enum Health {
 }
 
 /// A condition that an operator should know about.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Problem {
     /// The health that the installation would have if this were its only problem.
@@ -79,19 +78,13 @@ const AWAIT_DRAIN: &str = "wait for the drain to finish with `dbfs node drain --
 const END_DRAIN: &str = "return it to service with `dbfs node undrain`, or retire it with `dbfs node decommission`";
 const AWAIT_REPAIR: &str = "start the nodes that are down, or wait for the repair (see `dbfs heal status`)";
 
-/// Returns the overall health and the problems. [`Report::assess`](crate::names::Report::assess) runs additional
-/// checks.
-pub fn assess(installation: &Installation) -> (Health, Vec<String>) {
-    summarize(problems(installation))
-}
-
 fn summarize(found: Vec<Problem>) -> (Health, Vec<String>) {
     let worst = found.iter().map(|problem| problem.health).max().unwrap_or(Health::Healthy);
     (worst, found.into_iter().map(|problem| problem.text).collect())
 }
 
-/// Returns the problems with their fixes.
-pub fn problems(installation: &Installation) -> Vec<Problem> {
+/// Returns the problems of the Raft groups, the nodes and their disks.
+fn problems(installation: &Report) -> Vec<Problem> {
     let mut found = Vec::new();
     check_names_group(&installation.names, &mut found);
     if installation.clusters.is_empty() {
@@ -425,6 +418,10 @@ mod tests {
     use super::*;
     use crate::names::VotePolicy;
     use common::units::ByteCount;
+
+    fn assess(installation: &Report) -> (Health, Vec<String>) {
+        summarize(problems(installation))
+    }
 
     #[test]
     fn disk_that_refuses_writes_is_reported() {

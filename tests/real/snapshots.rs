@@ -117,7 +117,7 @@ async fn snapshots_are_atomic_and_free_all_space_although_leaders_die() {
     eventually("all space to return", async || {
         let report = transient(client.report().await)?;
         let (held, chunks) = (report.snapshots?.held_bytes, installation.status()?["clusters"][0]["chunks"].as_u64()?);
-        ((report.installation.size.get(), held, chunks) == (0, 0, 0)).then_some(())
+        ((report.size.get(), held, chunks) == (0, 0, 0)).then_some(())
     })
     .await;
 }

@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::human;
 use client::health::members;
-use client::names::Installation;
+use client::names::Report;
 
 /// Certificates that expire within this time are reported.
 pub const SOON: Duration = Duration::from_secs(30 * 86_400);
@@ -23,7 +23,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(2);
 const AT_ONCE: usize = 32;
 
 /// Returns a warning for each server whose certificate expires within 30 days. Skips unreachable servers.
-pub async fn expiring(context: &Context, installation: &Installation) -> Result<Vec<String>, Failure> {
+pub async fn expiring(context: &Context, installation: &Report) -> Result<Vec<String>, Failure> {
     let config = Arc::new(tls::client_config(&context.target(None)?.ca_pem, ALPN_CONTROL)?);
     let connector = TlsConnector::from(config);
     let asked = members(installation).map(|(member, role)| {

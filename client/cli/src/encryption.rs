@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::health::members;
-use client::names::Installation;
+use client::names::Report;
 use common::tls::{self, ALPN_CONTROL};
 use futures::stream::{self, StreamExt};
 use proto::server::v1::InspectRequest;
@@ -42,7 +42,7 @@ impl ServerKey {
 }
 
 /// Asks all supernodes and nodes.
-pub async fn ask_servers(context: &Context, installation: &Installation) -> Result<Vec<ServerKey>, Failure> {
+pub async fn ask_servers(context: &Context, installation: &Report) -> Result<Vec<ServerKey>, Failure> {
     let config = &Arc::new(tls::client_config(&context.target(None)?.ca_pem, ALPN_CONTROL)?);
     let asked = members(installation).map(|(member, role)| async move {
         let asking = async {

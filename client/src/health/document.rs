@@ -1,55 +1,40 @@
 //! The JSON document of `dbfs status`, which gateways serve too.
 
+use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::names::{ClusterState, Report};
+use super::{Health, MayFail};
+use crate::names::Report;
+
+/// The status of the installation, with the health that follows from it.
+#[derive(Clone, Debug, Serialize)]
+pub struct StatusDocument {
+    /// `healthy`, `degraded` or `unavailable`.
+    health: Health,
+    /// The largest single failure that the installation survives now: `nothing`, `process`, `disk`, `machine` or
+    /// `zone`.
+    may_fail: MayFail,
+    /// The same in words, with the reason and advice. The wording may change.
+    may_fail_text: String,
+    /// One sentence per problem.
+    problems: Vec<String>,
+    #[serde(flatten)]
+    report: Report,
+}
+
+impl From<Report> for StatusDocument {
+    fn from(report: Report) -> Self {
+        let (health, problems) = report.assess();
+        let tolerance = report.fault_tolerance();
+        Self { health, may_fail: tolerance.may_fail, may_fail_text: tolerance.to_string(), problems, report }
+    }
+}
 
 impl Report {
     /// The JSON form of the installation with its health. `more` lists additional problems that the caller found.
     pub fn to_json(&self, more: &[String]) -> Value {
-        let (health, mut problems) = self.assess();
-        problems.extend_from_slice(more);
-        let with_safety = |cluster: &ClusterState| {
-            let safety = self.safety_of(&cluster.name);
-            let extra = json!({
-                "misplaced_chunks": safety.misplaced_chunks,
-                "unreadable_unknown_because": safety.unreadable_unknown_because,
-            });
-            merge(json!(cluster), extra)
-        };
-        let clusters: Vec<Value> = self.installation.clusters.iter().map(with_safety).collect();
-        let tolerance = self.fault_tolerance();
-        let extra = json!({
-            "health": health,
-            "may_fail": tolerance.may_fail,
-            "may_fail_text": tolerance.to_string(),
-            "problems": problems,
-            "clusters": clusters,
-            "access": self.access,
-            "backup": self.backup,
-            "divergences": self.divergences,
-            "losses": self.losses,
-            "snapshots": self.snapshots,
-            "patches": self.patches,
-            "space": self.space,
-            "replication": self.replication,
-            "broken_links": self.broken_links,
-            "gateways": self.gateways,
-            "stores": self.stores,
-            "overlay": self.overlay,
-            "tiers": self.tiers,
-            "webhooks": self.webhooks,
-            "erasure": self.erasure,
-            "machines": self.machines,
-        });
-        merge(json!(self.installation), extra)
+        let mut document = StatusDocument::from(self.clone());
+        document.problems.extend_from_slice(more);
+        json!(document)
     }
-}
-
-/// Sets the fields of `extra` in `object`. Both are JSON objects.
-fn merge(mut object: Value, extra: Value) -> Value {
-    if let (Value::Object(fields), Value::Object(extra)) = (&mut object, extra) {
-        fields.extend(extra);
-    }
-    object
 }

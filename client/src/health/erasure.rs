@@ -21,7 +21,7 @@ impl Report {
     /// One sentence for each way in which a cluster survives fewer failures than one of `codes` suggests.
     pub fn erasure_warnings(&self, codes: impl IntoIterator<Item = Code>) -> Vec<String> {
         let codes = BTreeSet::from_iter(codes);
-        let reporting = self.installation.clusters.iter().filter(|cluster| cluster.report_age.is_some());
+        let reporting = self.clusters.iter().filter(|cluster| cluster.report_age.is_some());
         let warn = |cluster: &ClusterState, code: Code| warnings(cluster, &self.safety_of(&cluster.name), code);
         reporting.flat_map(|cluster| codes.iter().flat_map(|code| warn(cluster, *code))).collect()
     }
@@ -57,7 +57,7 @@ impl Report {
                 cluster.name
             ))
         };
-        self.installation.clusters.iter().filter_map(predict).collect()
+        self.clusters.iter().filter_map(predict).collect()
     }
 }
 
@@ -136,7 +136,7 @@ mod tests {
             node
         };
         installation.clusters[0].nodes = hosts.char_indices().map(node).collect();
-        Report::from(installation).erasure_warnings([Code::new(4, 2).unwrap(); 2]).join("\n")
+        installation.erasure_warnings([Code::new(4, 2).unwrap(); 2]).join("\n")
     }
 
     #[test]
@@ -150,7 +150,7 @@ mod tests {
     #[test]
     fn held_conversion_is_a_problem_that_keeps_the_installation_healthy() {
         let held = wire::ClusterReport { held_because: "a disk\nis full".into(), ..wire::ClusterReport::default() };
-        let report = Report { erasure: vec![ErasureStatus::new("alpha", &held)], ..installation().into() };
+        let report = Report { erasure: vec![ErasureStatus::new("alpha", &held)], ..installation() };
         let expected = "erasure coding in cluster alpha is on hold: a disk is full";
         assert_eq!(report.assess(), (Health::Healthy, vec![expected.to_owned()]));
     }

@@ -36,7 +36,7 @@ mod tests {
     fn stuck_fold_is_named_and_degrades_the_health_unless_it_is_only_slow() {
         let assess = |cause: Cause| {
             let stuck_folds = vec![StuckFold { path: "/ada/log".to_owned(), cause: cause.into() }];
-            let (health, problems) = Report { stuck_folds, ..installation().into() }.assess();
+            let (health, problems) = Report { stuck_folds, ..installation() }.assess();
             assert!(problems.len() == 1 && problems[0].contains("/ada/log"), "{problems:?}");
             health
         };

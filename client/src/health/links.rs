@@ -41,7 +41,7 @@ pub(super) fn check(report: &Report, found: &mut Vec<Problem>) {
 }
 
 fn describe_missing_leader(report: &Report) -> String {
-    let voters = report.installation.names.members.iter().filter(|member| member.voter);
+    let voters = report.names.members.iter().filter(|member| member.voter);
     let (answering, silent): (Vec<_>, Vec<_>) = voters.partition(|it| report.answering_supernodes.contains(&it.node));
     if answering.len() > silent.len() {
         return "the group of supernodes has no leader, although a majority of them answers this client".to_owned();
@@ -138,7 +138,7 @@ mod tests {
             address: format!("h{to}:1"),
             port: LinkPort::Control,
         });
-        Report { broken_links: links.collect(), ..installation().into() }
+        Report { broken_links: links.collect(), ..installation() }
     }
 
     #[test]
@@ -174,8 +174,8 @@ mod tests {
     #[test]
     fn isolated_node_is_not_recommended_for_retirement() {
         let mut report = report(&[[2, 1]]);
-        report.installation.clusters[0].nodes[0].state = NodeState::Dead;
-        report.installation.clusters[0].nodes[2].state = NodeState::Dead;
+        report.clusters[0].nodes[0].state = NodeState::Dead;
+        report.clusters[0].nodes[2].state = NodeState::Dead;
         report.stalled_servers.push("supernode supernode-1".to_owned());
         let fixes = Vec::from_iter(report.problems().iter().map(|problem| problem.fix));
         assert_eq!(fixes, [REPAIR_LINKS, START_OR_RETIRE, CHECK_NETWORK, CHECK_DISK]);
@@ -184,8 +184,8 @@ mod tests {
     #[test]
     fn minority_does_not_claim_that_the_other_servers_are_down() {
         let mut report = report(&[]);
-        report.installation.names.leader = None;
-        report.installation.clusters[0].nodes[0].state = NodeState::Dead;
+        report.names.leader = None;
+        report.clusters[0].nodes[0].state = NodeState::Dead;
         report.answering_supernodes = vec![NodeId::new(1)];
         let (health, problems) = report.assess();
         assert_eq!((health, problems.len()), (Health::Unavailable, 2), "{problems:?}");

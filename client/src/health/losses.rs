@@ -45,7 +45,7 @@ mod tests {
     fn losses_running_checks_and_unconfirmed_recoveries_degrade_the_health() {
         let health = |versions, checking: &[&str], unconfirmed: &[&str]| {
             let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-            let mut report = Report::from(installation());
+            let mut report = installation();
             report.losses = Some(LossStatus { versions, bytes: 0, checking: names(checking) }.into());
             report.backup = Some(BackupStatus { unconfirmed: names(unconfirmed), ..Default::default() }.into());
             report.assess().0

@@ -53,15 +53,14 @@ impl Report {
 }
 
 fn servers_of(report: &Report, machine: &Machine) -> Vec<NodeInfo> {
-    let supernodes = report.installation.names.members.iter().filter(|member| member.host == machine.name);
-    let nodes = report.installation.clusters.iter().flat_map(|cluster| &cluster.nodes);
+    let supernodes = report.names.members.iter().filter(|member| member.host == machine.name);
+    let nodes = report.clusters.iter().flat_map(|cluster| &cluster.nodes);
     let nodes = nodes.filter(|node| node.member.host == machine.name);
     supernodes.map(NodeInfo::of_supernode).chain(nodes.cloned()).collect()
 }
 
 fn condition_of(report: &Report, machine: &Machine) -> Condition {
-    let installation = &report.installation;
-    if installation.names.leader.is_none() || installation.clusters.iter().any(|it| it.report_age.is_none()) {
+    if report.names.leader.is_none() || report.clusters.iter().any(|it| it.report_age.is_none()) {
         return Condition::Running;
     }
     let servers = servers_of(report, machine);

@@ -1,4 +1,4 @@
-//! The problems that only a full [`Report`] shows: misplaced chunks, blocked drains of disks, incomplete counts and
+//! Collects all problems of a [`Report`]. Checks for misplaced chunks, blocked drains of disks, incomplete counts and
 //! Raft groups that the installation refuses to admit.
 
 use common::human;
@@ -10,8 +10,8 @@ use crate::names::{ClusterState, Report, Safety};
 impl Report {
     /// Returns all problems with their fixes.
     pub fn problems(&self) -> Vec<Problem> {
-        let mut found = super::problems(&self.installation);
-        for cluster in &self.installation.clusters {
+        let mut found = super::problems(self);
+        for cluster in &self.clusters {
             check(cluster, &self.safety_of(&cluster.name), &mut found);
         }
         super::losses::check(self, &mut found);
@@ -71,19 +71,19 @@ fn check(cluster: &ClusterState, safety: &Safety, found: &mut Vec<Problem>) {
         // A small cluster needs no attention. Its fault tolerance is reported separately.
         found.retain(|problem| *problem != super::reduced_durability(cluster));
         // Such a cluster began on one machine, which may still hold all copies of some chunks.
-        if safety.misplaced_chunks.is_none() && cluster.chunks > 0 {
+        if cluster.misplaced_chunks.is_none() && cluster.chunks > 0 {
             let text = format!("cluster {name} is checking whether its copies are spread over the machines");
             found.push(Problem::new(Health::Degraded, text, "wait: this follows each election and change of nodes"));
         }
     }
-    if !safety.unreadable_unknown_because.is_empty() {
-        let reason = &safety.unreadable_unknown_because;
+    if !cluster.unreadable_unknown_because.is_empty() {
+        let reason = &cluster.unreadable_unknown_because;
         let text = format!("the number of unreadable files in cluster {name} is not known yet: {reason}");
         // This is normal for a few seconds after a restart or an election. Other causes are reported as separate
         // problems.
         found.push(Problem::new(Health::Healthy, text, "check again in a minute"));
     }
-    if let Some(count @ 1..) = safety.misplaced_chunks {
+    if let Some(count @ 1..) = cluster.misplaced_chunks {
         let (chunks, are) = (human::count(count, "chunk"), if count == 1 { "is" } else { "are" });
         let progress = match safety.misplaced_held_because.as_str() {
             "" => String::new(),
@@ -114,8 +114,9 @@ mod tests {
     use super::super::fixture::installation;
     use super::*;
 
-    fn assess(safety: Safety) -> (Health, String) {
-        let mut report = Report::from(installation());
+    fn assess(change: impl FnOnce(&mut ClusterState), safety: Safety) -> (Health, String) {
+        let mut report = installation();
+        change(&mut report.clusters[0]);
         report.safety.insert("alpha".to_owned(), safety);
         let (health, problems) = report.assess();
         (health, problems.join("\n"))
@@ -124,21 +125,22 @@ mod tests {
     #[test]
     fn misplaced_chunks_degrade_the_health() {
         for misplaced_chunks in [None, Some(0)] {
-            assert_eq!(assess(Safety { misplaced_chunks, ..Safety::default() }), (Health::Healthy, String::new()));
+            let found = assess(|cluster| cluster.misplaced_chunks = misplaced_chunks, Safety::default());
+            assert_eq!(found, (Health::Healthy, String::new()));
         }
-        let misplaced_held_because = "rebalancing is paused".to_owned();
-        let (health, text) = assess(Safety { misplaced_chunks: Some(2), misplaced_held_because, ..Safety::default() });
+        let safety = Safety { misplaced_held_because: "rebalancing is paused".to_owned(), ..Safety::default() };
+        let (health, text) = assess(|cluster| cluster.misplaced_chunks = Some(2), safety);
         assert_eq!(health, Health::Degraded);
         assert!(text.starts_with("2 chunks of cluster alpha are misplaced") && text.ends_with("is paused"), "{text}");
     }
 
     #[test]
     fn incomplete_counts_and_blocked_drains_are_listed() {
-        let (_, text) = assess(Safety {
-            unreadable_unknown_because: "node alpha-1 is silent".to_owned(),
+        let safety = Safety {
             blocked_disk_drains: [((NodeId::new(2), "/disks/1".to_owned()), "no space".to_owned())].into(),
             ..Safety::default()
-        });
+        };
+        let (_, text) = assess(|cluster| cluster.unreadable_unknown_because = "node alpha-1 is silent".into(), safety);
         assert!(text.contains("is not known yet: node alpha-1 is silent"), "{text}");
         assert!(text.ends_with("the drain of disk /disks/1 of node alpha-2 is blocked: no space"), "{text}");
     }
@@ -147,6 +149,6 @@ mod tests {
     fn paused_scrubbing_degrades_the_health() {
         let mut paused = installation();
         paused.clusters[0].scrub_paused = true;
-        assert_eq!(Report::from(paused).assess().0, Health::Degraded);
+        assert_eq!(paused.assess().0, Health::Degraded);
     }
 }

@@ -10,8 +10,8 @@ use common::human::count;
 use serde::Serialize;
 
 use super::machines::{answers, describe_shared_file_system};
+use crate::model::REPORT_AGE_MAX;
 use crate::names::{ClusterState, Member, NodeInfo, NodeState, ProcessKind, Report, Safety};
-use crate::status::REPORT_AGE_MAX;
 
 /// With fewer machines, one of them holds a majority of each group's votes.
 const MACHINES_MIN: usize = 3;
@@ -94,11 +94,11 @@ fn advise(report: &Report) -> String {
 }
 
 fn nodes(report: &Report) -> impl Iterator<Item = &NodeInfo> {
-    report.installation.clusters.iter().flat_map(|cluster| &cluster.nodes)
+    report.clusters.iter().flat_map(|cluster| &cluster.nodes)
 }
 
 fn servers(report: &Report) -> impl Iterator<Item = &Member> {
-    report.installation.names.members.iter().chain(nodes(report).map(|node| &node.member))
+    report.names.members.iter().chain(nodes(report).map(|node| &node.member))
 }
 
 fn count_hosts(report: &Report) -> usize {
@@ -150,19 +150,18 @@ impl<'a> Scenario<'a> {
     }
 
     fn check(&self) -> Result<(), String> {
-        let installation = &self.report.installation;
         self.check_reports()?;
         let fails_host = self.extent == MayFail::Machine || self.extent == MayFail::Disk && self.locations.is_empty();
         if fails_host && count_hosts(self.report) == 1 {
             return Err("all servers run on one machine".to_owned());
         }
-        for cluster in &installation.clusters {
+        for cluster in &self.report.clusters {
             let safety = self.report.safety_of(&cluster.name);
             self.check_redundancy(cluster, &safety)?;
             self.check_placement(cluster, &safety)?;
         }
-        self.check_voters("the supernodes", installation.names.members.iter())?;
-        for cluster in &installation.clusters {
+        self.check_voters("the supernodes", self.report.names.members.iter())?;
+        for cluster in &self.report.clusters {
             let members = || cluster.nodes.iter().map(|node| &node.member);
             self.check_voters(&format!("cluster {}", cluster.name), members())?;
             for shard in &self.report.safety_of(&cluster.name).shards {
@@ -175,14 +174,14 @@ impl<'a> Scenario<'a> {
 
     /// Checks that the state of all groups is known, and that the servers which answer also work.
     fn check_reports(&self) -> Result<(), String> {
-        let Report { installation, broken_links, stalled_servers, .. } = self.report;
+        let Report { names, clusters, broken_links, stalled_servers, .. } = self.report;
         let is_silent =
             |it: &&ClusterState| it.leader.is_none() || it.report_age.is_none_or(|age| age > REPORT_AGE_MAX);
-        if installation.names.leader.is_none() {
+        if names.leader.is_none() {
             Err("the supernodes have no leader".to_owned())
-        } else if installation.clusters.is_empty() {
+        } else if clusters.is_empty() {
             Err("there is no cluster".to_owned())
-        } else if let Some(cluster) = installation.clusters.iter().find(is_silent) {
+        } else if let Some(cluster) = clusters.iter().find(is_silent) {
             Err(format!("the state of cluster {} is unknown", cluster.name))
         } else if broken_links.iter().any(|link| matches!(link.from_kind, ProcessKind::Supernode | ProcessKind::Node)) {
             Err("some servers cannot reach each other".to_owned())
@@ -207,11 +206,11 @@ impl<'a> Scenario<'a> {
             Err(format!("cluster {name} can keep only one copy of each file"))
         } else if cluster.under_replicated_chunks > 0 || cluster.repair.unreadable_chunks > 0 {
             Err(format!("some chunks of cluster {name} lack a copy"))
-        } else if self.report.installation.buckets_with_one_copy > 0 {
+        } else if self.report.buckets_with_one_copy > 0 {
             Err("a bucket has `--copies 1`".to_owned())
         } else if safety.unreplicated_chunks > 0 {
             Err(format!("some files in cluster {name} were uploaded with a single copy"))
-        } else if !safety.unreadable_unknown_because.is_empty() {
+        } else if !cluster.unreadable_unknown_because.is_empty() {
             Err(format!("cluster {name} is still checking its copies"))
         } else {
             Ok(())
@@ -234,11 +233,11 @@ impl<'a> Scenario<'a> {
         let is_empty = cluster.chunks == 0 && shows_disks(self.report);
         if spread < 2 {
             Err(format!("all copies in cluster {name} share one {place}"))
-        } else if safety.misplaced_chunks.is_some_and(|chunks| chunks > 0) {
+        } else if cluster.misplaced_chunks.is_some_and(|chunks| chunks > 0) {
             Err(format!("the copies in cluster {name} are not spread yet"))
         } else if tolerated == Some(0) {
             Err(format!("one {place} holds more fragments than an erasure code in cluster {name} can lose"))
-        } else if safety.misplaced_chunks.is_none() && !is_empty || tolerated.is_none() && erasure.coded_chunks > 0 {
+        } else if cluster.misplaced_chunks.is_none() && !is_empty || tolerated.is_none() && erasure.coded_chunks > 0 {
             Err(format!("cluster {name} has not checked the placement of its chunks yet"))
         } else {
             Ok(())

@@ -7,15 +7,15 @@ use common::human;
 use common::spread::{Concentration, Location, find_critical};
 
 use super::{Health, Problem};
+use crate::model::REPORT_AGE_MAX;
 use crate::names::{ClusterState, Member, NodeState, Replication, Report, Safety, VotePolicy};
-use crate::status::REPORT_AGE_MAX;
 
 pub(super) fn check(report: &Report, found: &mut Vec<Problem>) {
-    let names = &report.installation.names;
+    let names = &report.names;
     let supernodes = Electorate::new(names.members.iter(), names.members.iter());
     found.extend(supernodes.check_spread("the supernodes", names.voters_wanted));
     let is_recent = |cluster: &&ClusterState| cluster.report_age.is_some_and(|age| age <= REPORT_AGE_MAX);
-    for cluster in report.installation.clusters.iter().filter(is_recent) {
+    for cluster in report.clusters.iter().filter(is_recent) {
         let safety = report.safety_of(&cluster.name);
         let group = format!("cluster {}", cluster.name);
         found.extend(Electorate::of_cluster(cluster).check_spread(&group, cluster.voters_wanted));
@@ -125,8 +125,8 @@ mod tests {
 
     /// Each letter of `hosts` is the host of one node. The first `voters` nodes vote.
     fn report(hosts: &str, voters: u32, voters_configured: Option<u32>) -> Report {
-        let mut report = Report::from(installation());
-        let cluster = &mut report.installation.clusters[0];
+        let mut report = installation();
+        let cluster = &mut report.clusters[0];
         cluster.voters_wanted = voters;
         cluster.nodes = vec![cluster.nodes[0].clone(); hosts.len()];
         for ((at, host), node) in (0..).zip(hosts.chars()).zip(&mut cluster.nodes) {
@@ -149,11 +149,11 @@ mod tests {
         }
         let mut uneven = report("aabc", 3, Some(0));
         assert_problem(&uneven, Health::Degraded, "2 of the 3 voters of cluster alpha are on host a");
-        for node in &mut uneven.installation.clusters[0].nodes {
+        for node in &mut uneven.clusters[0].nodes {
             std::mem::swap(&mut node.member.host, &mut node.member.zone);
         }
         assert_problem(&uneven, Health::Degraded, "are in zone a");
-        uneven.installation.clusters[0].nodes[3].member.vote_policy = VotePolicy::Excluded;
+        uneven.clusters[0].nodes[3].member.vote_policy = VotePolicy::Excluded;
         assert_problem(&uneven, Health::Healthy, "undrain");
         assert_problem(&report("aaabc", 5, Some(5)), Health::Healthy, "set `voters` to 3");
     }

@@ -53,7 +53,7 @@ mod tests {
 
     fn problems(webhook: Wire) -> Vec<String> {
         let webhooks = vec![Wire { name: "w".to_owned(), ..webhook }.into()];
-        let (health, problems) = Report { webhooks, ..installation().into() }.assess();
+        let (health, problems) = Report { webhooks, ..installation() }.assess();
         assert_eq!(health, if problems.is_empty() { Health::Healthy } else { Health::Degraded });
         problems
     }

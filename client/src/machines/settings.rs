@@ -9,7 +9,7 @@ use proto::machines::v1 as wire;
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::model::{Installation, Replication};
+use crate::model::{GroupState, Replication};
 use crate::routing::CallSpec;
 
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -36,8 +36,8 @@ impl Client {
 
     /// Returns a sentence for each setting on logins, retention and backups that differs between the supernodes.
     /// Supernodes that do not answer are left out, and they answer only administrators.
-    pub async fn compare_supernode_settings(&self, installation: &Installation) -> Vec<String> {
-        let members = &installation.names.members;
+    pub async fn compare_supernode_settings(&self, supernodes: &GroupState) -> Vec<String> {
+        let members = &supernodes.members;
         let members = Vec::from_iter(members.iter().filter(|member| member.replication == Replication::UpToDate));
         if members.len() < 2 {
             return Vec::new();

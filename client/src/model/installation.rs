@@ -1,4 +1,4 @@
-//! The status of the whole installation: groups, leaders, nodes, space and effective durability.
+//! The status of Raft groups, clusters, nodes and disks, and their effective durability.
 //!
 //! The JSON form of these types is a contract with scripts: see `docs/reference/json.md`.
 
@@ -13,28 +13,11 @@ use super::repair_step::RepairStep;
 use crate::error::Error;
 use crate::json;
 
-/// The status of the installation.
-#[derive(Clone, PartialEq, Debug, Serialize)]
-pub struct Installation {
-    /// The supernodes' Raft group.
-    pub names: GroupState,
-    /// All clusters.
-    pub clusters: Vec<ClusterState>,
-    /// The number of files.
-    pub files: u64,
-    /// The total size of all files, each counted once.
-    #[serde(rename = "logical_bytes", serialize_with = "json::bytes")]
-    pub size: ByteCount,
-    /// The number of open uploads.
-    pub uploads_open: u64,
-    /// The number of buckets that keep a single copy of each file. These buckets lose files if one disk fails.
-    pub buckets_with_one_copy: u64,
-    /// The number of requests waiting for admission at the supernode that answered (the leader, if there is one).
-    pub requests_queued: u64,
-}
+/// A cluster whose last report is older than this counts as unavailable.
+pub(crate) const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// A Raft group.
-#[derive(Clone, PartialEq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Debug, Default, Serialize)]
 pub struct GroupState {
     /// `names`, or the name of the cluster.
     pub name: String,
@@ -151,6 +134,11 @@ pub struct ClusterState {
     pub chunks: u64,
     /// The number of chunks with fewer copies than required.
     pub under_replicated_chunks: u64,
+    /// The number of chunks whose copies are spread over fewer zones or hosts than the cluster's nodes would allow.
+    /// `None` if the chunks have not been counted yet.
+    pub misplaced_chunks: Option<u64>,
+    /// Why there may be more unreadable chunks than reported; empty if their number is known.
+    pub unreadable_unknown_because: String,
     /// The progress of repair.
     pub repair: Repair,
     /// How evenly its disks are filled.
@@ -372,28 +360,12 @@ pub struct Durability {
     pub zones: u32,
 }
 
-impl TryFrom<wire::StatusReply> for Installation {
-    type Error = Error;
-    fn try_from(wire: wire::StatusReply) -> Result<Self, Error> {
-        let names = wire.names.unwrap_or_default();
-        let members: Vec<Member> = names.members.into_iter().map(Member::from).collect();
-        let (leader, leader_control) = leader_of(names.leader_node_id, members.iter());
-        Ok(Self {
-            names: GroupState {
-                name: "names".to_owned(),
-                term: names.term,
-                leader,
-                leader_control,
-                members,
-                voters_wanted: names.voters_wanted,
-            },
-            clusters: wire.clusters.into_iter().map(ClusterState::try_from).collect::<Result<_, _>>()?,
-            files: wire.files,
-            size: ByteCount::new(wire.logical_bytes),
-            uploads_open: wire.uploads_open,
-            buckets_with_one_copy: wire.buckets_with_one_copy,
-            requests_queued: wire.requests_queued,
-        })
+impl From<wire::GroupStatus> for GroupState {
+    fn from(wire: wire::GroupStatus) -> Self {
+        let members: Vec<Member> = wire.members.into_iter().map(Member::from).collect();
+        let (leader, leader_control) = leader_of(wire.leader_node_id, members.iter());
+        let name = "names".to_owned();
+        Self { name, term: wire.term, leader, leader_control, members, voters_wanted: wire.voters_wanted }
     }
 }
 
@@ -442,6 +414,7 @@ impl TryFrom<wire::ClusterStatus> for ClusterState {
         let mut nodes: Vec<NodeInfo> = wire.nodes.into_iter().map(NodeInfo::from).collect();
         nodes.sort_by(|a, b| a.member.name.cmp(&b.member.name));
         let (leader, leader_control) = leader_of(wire.leader_node_id, nodes.iter().map(|node| &node.member));
+        let repair = wire.repair.unwrap_or_default();
         Ok(Self {
             id: ClusterId::try_from(wire.cluster_id.as_ref())
                 .map_err(|_| Error::protocol(format!("cluster {} without an id", wire.name)))?,
@@ -456,7 +429,9 @@ impl TryFrom<wire::ClusterStatus> for ClusterState {
             report_age: wire.report_age_millis.map(Duration::from_millis),
             chunks: wire.chunks,
             under_replicated_chunks: wire.under_replicated_chunks,
-            repair: wire.repair.unwrap_or_default().into(),
+            misplaced_chunks: wire.misplaced_chunks,
+            unreadable_unknown_because: repair.unreadable_unknown_because.clone(),
+            repair: repair.into(),
             balance: wire.balance.unwrap_or_default().into(),
             scrub_paused: wire.scrub_paused,
             uploads_open: wire.uploads_open,

@@ -12,9 +12,10 @@ mod snapshot_path;
 
 pub use credentials::KeyCredentials;
 pub use entry::{Entry, EntryDetails, EntryKind};
+pub(crate) use installation::REPORT_AGE_MAX;
 pub use installation::{
-    ClusterState, DiskInfo, DiskMoves, Durability, Evenness, GroupState, Installation, Load, Member, NodeInfo,
-    NodeState, Repair, Replication, VotePolicy,
+    ClusterState, DiskInfo, DiskMoves, Durability, Evenness, GroupState, Load, Member, NodeInfo, NodeState, Repair,
+    Replication, VotePolicy,
 };
 pub use repair_step::RepairStep;
 pub use right::Right;

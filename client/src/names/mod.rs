@@ -23,8 +23,8 @@ mod tree;
 mod user;
 
 pub use crate::model::{
-    ClusterState, DiskInfo, DiskMoves, Durability, Entry, EntryDetails, EntryKind, Evenness, GroupState, Installation,
-    Load, Member, NodeInfo, NodeState, Repair, RepairStep, Replication, VotePolicy,
+    ClusterState, DiskInfo, DiskMoves, Durability, Entry, EntryDetails, EntryKind, Evenness, GroupState, Load, Member,
+    NodeInfo, NodeState, Repair, RepairStep, Replication, VotePolicy,
 };
 pub use crate::status::{
     BrokenLink, LimitingDisk, LinkPort, PatchStatus, ProcessKind, Report, Safety, SnapshotStatus, SpaceStatus,

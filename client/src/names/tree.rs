@@ -11,7 +11,7 @@ use proto::access_rule::stored;
 use proto::metadata::MODIFIED_NANOS;
 use proto::names::v1::{self as wire, ExistingDirectory};
 
-use super::{Entry, Installation, ListOptions, NodeOrder, Pages, SearchOptions, SearchQuery};
+use super::{Entry, ListOptions, NodeOrder, Pages, SearchOptions, SearchQuery};
 use crate::client::Client;
 use crate::error::Error;
 use crate::routing::CallSpec;
@@ -135,14 +135,6 @@ impl Client {
     pub async fn rename(&self, from: &RemotePath, to: &RemotePath, replace: bool) -> Result<Entry, Error> {
         let request = wire::RenameRequest { from: from.to_string(), to: to.to_string(), replace };
         self.change("rename", request).await?.try_into()
-    }
-
-    /// Returns the status of the whole installation: groups, leaders, nodes, space and effective durability.
-    ///
-    /// # Errors
-    /// `Denied` without a valid token.
-    pub async fn status(&self) -> Result<Installation, Error> {
-        self.survey_supernodes().await?.reply.try_into()
     }
 
     /// Admin: retires a drained or permanently lost cluster. The copies that it held are recreated in other clusters.

@@ -1,12 +1,13 @@
-//! The status of the installation, plus data safety details that [`Installation`] does not include.
+//! The status of the installation, and the details from which its health is derived.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::ids::NodeId;
+use common::units::ByteCount;
 use proto::names::v1 as wire;
+use serde::Serialize;
 
-use super::broken_links::{self, BrokenLink};
-use super::servers::REPORT_AGE_MAX;
+use super::links::{self, BrokenLink};
 use super::shard_spread::{ShardVoters, count_misplaced_shards, list_shard_voters};
 use super::space::SpaceStatus;
 use crate::access::AccessStatus;
@@ -14,10 +15,11 @@ use crate::backup::{BackupStatus, Divergence};
 use crate::client::Client;
 use crate::erasure::ErasureStatus;
 use crate::error::Error;
+use crate::json;
 use crate::kv::{StoreState, StoreSummary};
 use crate::losses::LossStatus;
 use crate::machines::Machine;
-use crate::model::Installation;
+use crate::model::{ClusterState, GroupState, REPORT_AGE_MAX};
 use crate::names::{GatewayState, GatewayStatus, Survey};
 use crate::overlay::OverlayStatus;
 use crate::replication::ReplicationStatus;
@@ -25,19 +27,36 @@ use crate::tier::TierStatus;
 use crate::webhooks::WebhookStatus;
 
 /// Everything that the servers report about the installation.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Report {
-    /// Groups, nodes, space and repair.
-    pub installation: Installation,
+    /// The supernodes' Raft group.
+    pub names: GroupState,
+    /// All clusters.
+    pub clusters: Vec<ClusterState>,
+    /// The number of files.
+    pub files: u64,
+    /// The total size of all files, each counted once.
+    #[serde(rename = "logical_bytes", serialize_with = "json::bytes")]
+    pub size: ByteCount,
+    /// The number of open uploads.
+    pub uploads_open: u64,
+    /// The number of buckets that keep a single copy of each file. These buckets lose files if one disk fails.
+    pub buckets_with_one_copy: u64,
+    /// The number of requests waiting for admission at the supernode that answered (the leader, if there is one).
+    pub requests_queued: u64,
     /// More details, by cluster name.
+    #[serde(skip)]
     pub safety: BTreeMap<String, Safety>,
     /// Whether the supernodes have `voters: 0`, so that their number of voters follows their number of members.
+    #[serde(skip)]
     pub supernodes_have_automatic_voters: bool,
     /// One message for each running Raft group that the installation refuses. A group is refused if it was founded
     /// twice or belongs to another installation.
+    #[serde(skip)]
     pub group_conflicts: Vec<String>,
     /// The names of the retired clusters, which cannot be used again.
+    #[serde(skip)]
     pub retired_clusters: Vec<String>,
     /// `None` if the caller is not an administrator.
     pub access: Option<AccessStatus>,
@@ -54,26 +73,33 @@ pub struct Report {
     /// `None` if the caller is not an administrator.
     pub patches: Option<PatchStatus>,
     /// Empty if the caller is not an administrator.
+    #[serde(skip)]
     pub(crate) stuck_folds: Vec<wire::StuckFold>,
     /// `None` if the caller may not write, and until a cluster has reported its disks.
     pub space: Option<SpaceStatus>,
     /// The buckets whose trash is in the way of writers who may not purge it. Only for their owners and administrators.
+    #[serde(skip)]
     pub(crate) refused_writes: Vec<wire::RefusedWrites>,
     /// The registered gateways, in order of name. Empty while the supernodes have no leader.
     pub gateways: Vec<GatewayStatus>,
     /// The directions in which a running server cannot be reached.
     pub broken_links: Vec<BrokenLink>,
     /// The servers whose metadata disk hangs, for example `supernode s1`.
+    #[serde(skip)]
     pub(crate) stalled_servers: Vec<String>,
     /// The servers whose metadata disk has less free space than its reserve.
+    #[serde(skip)]
     pub(crate) full_servers: Vec<String>,
     /// While there is no leader: the supernodes that answered this client.
+    #[serde(skip)]
     pub answering_supernodes: Vec<NodeId>,
     /// The key-value stores, in order of name. Empty if the caller is not an administrator.
     pub stores: Vec<StoreSummary>,
     /// The number of dropped stores that can be restored. 0 if the caller is not an administrator.
+    #[serde(skip)]
     pub dropped_stores: u64,
     /// The addresses at which nodes serve the Redis protocol with TLS. Empty if the caller is not an administrator.
+    #[serde(skip)]
     pub redis_tls_addresses: BTreeSet<String>,
     /// The links between the clusters, and their read caches.
     pub overlay: OverlayStatus,
@@ -86,8 +112,10 @@ pub struct Report {
     /// The machines that run `dbfs server`, in order of name.
     pub machines: Vec<Machine>,
     /// Why a setting is not in effect on a machine, with the machine's name.
+    #[serde(skip)]
     pub(crate) settings_notices: Vec<(String, wire::SettingsNotice)>,
     /// Empty, unless the caller stores the result of [`Client::compare_supernode_settings`] here.
+    #[serde(skip)]
     pub settings_differences: Vec<String>,
 }
 
@@ -96,13 +124,8 @@ pub struct Report {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Safety {
-    /// The number of chunks whose copies are spread over fewer zones or hosts than the cluster's nodes would allow.
-    /// `None` if the chunks have not been counted yet.
-    pub misplaced_chunks: Option<u64>,
     /// Why misplaced chunks are not being moved; empty if they are being moved or none are misplaced.
     pub misplaced_held_because: String,
-    /// Why there may be more unreadable chunks than reported; empty if their number is known.
-    pub unreadable_unknown_because: String,
     /// Why the drain of a disk is blocked, by node and directory.
     pub blocked_disk_drains: BTreeMap<(NodeId, String), String>,
     /// The setting `chunkserver.voters` of the cluster's leader; 0 for automatic. `None` without a report.
@@ -123,7 +146,7 @@ pub struct Safety {
 }
 
 /// The snapshots of all buckets.
-#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct SnapshotStatus {
     /// The number of snapshots.
@@ -144,7 +167,7 @@ impl From<wire::SnapshotStatus> for SnapshotStatus {
 }
 
 /// The appends and small writes that the supernodes hold.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct PatchStatus {
     /// The files whose patches wait to be folded into chunks.
@@ -179,43 +202,6 @@ impl Report {
     }
 }
 
-impl From<Installation> for Report {
-    fn from(installation: Installation) -> Self {
-        Self {
-            installation,
-            safety: BTreeMap::new(),
-            supernodes_have_automatic_voters: false,
-            backup: None,
-            divergences: Vec::new(),
-            losses: None,
-            snapshots: None,
-            patches: None,
-            stuck_folds: Vec::new(),
-            space: None,
-            group_conflicts: Vec::new(),
-            retired_clusters: Vec::new(),
-            access: None,
-            replication: None,
-            gateways: Vec::new(),
-            broken_links: Vec::new(),
-            stalled_servers: Vec::new(),
-            full_servers: Vec::new(),
-            refused_writes: Vec::new(),
-            answering_supernodes: Vec::new(),
-            stores: Vec::new(),
-            dropped_stores: 0,
-            redis_tls_addresses: BTreeSet::new(),
-            overlay: OverlayStatus::default(),
-            tiers: Vec::new(),
-            webhooks: Vec::new(),
-            erasure: Vec::new(),
-            machines: Vec::new(),
-            settings_notices: Vec::new(),
-            settings_differences: Vec::new(),
-        }
-    }
-}
-
 fn notices_of(machine: &wire::MachineStatus) -> impl Iterator<Item = (String, wire::SettingsNotice)> {
     machine.notices.iter().map(|notice| (machine.name.clone(), notice.clone()))
 }
@@ -223,14 +209,6 @@ fn notices_of(machine: &wire::MachineStatus) -> impl Iterator<Item = (String, wi
 impl TryFrom<wire::StatusReply> for Report {
     type Error = Error;
     fn try_from(mut wire: wire::StatusReply) -> Result<Self, Error> {
-        let group_conflicts = std::mem::take(&mut wire.group_conflicts);
-        let retired_clusters = std::mem::take(&mut wire.retired_clusters);
-        let access = wire.access.take().map(AccessStatus::from);
-        let replication = wire.replication.take().map(ReplicationStatus::from);
-        let backup = wire.backup.take().map(BackupStatus::from);
-        let losses = wire.losses.take().map(LossStatus::from);
-        let snapshots = wire.snapshots.take().map(SnapshotStatus::from);
-        let gateways = wire.gateways.drain(..).map(GatewayStatus::from).collect();
         let safety = wire.clusters.iter().map(|cluster| (cluster.name.clone(), Safety::from(cluster))).collect();
         let stranded = wire.stranded_stores.iter().filter_map(|store| Some((&store.cluster, store.status.as_ref()?)));
         let mut stores = Vec::from_iter(stranded.clone().map(|(cluster, status)| StoreSummary::new(cluster, status)));
@@ -242,41 +220,45 @@ impl TryFrom<wire::StatusReply> for Report {
         stores.sort_by(|a, b| a.name.cmp(&b.name));
         let with_tls = wire.clusters.iter().flat_map(|cluster| &cluster.stores).filter(|store| store.resp_tls);
         let redis_tls_addresses = with_tls.flat_map(|store| store.resp.iter().cloned()).collect();
-        let overlay = OverlayStatus::from(&wire);
-        let tiers = wire.tiers.drain(..).map(TierStatus::from).collect();
         let erasure =
             wire.clusters.iter().filter_map(|it| Some(ErasureStatus::new(&it.name, it.erasure.as_ref()?))).collect();
         Ok(Self {
-            dropped_stores: wire.dropped_stores,
-            redis_tls_addresses,
-            machines: wire.machines.iter().cloned().map(Machine::from).collect(),
-            settings_notices: wire.machines.iter().flat_map(notices_of).collect(),
-            settings_differences: Vec::new(),
-            supernodes_have_automatic_voters: wire.names.as_ref().is_some_and(|names| names.automatic_voters),
-            broken_links: broken_links::confirmed(&wire),
-            stalled_servers: broken_links::servers_with(&wire, |member| member.disk_stalled),
-            full_servers: broken_links::servers_with(&wire, |member| member.disk_full),
-            space: wire.space.take().map(SpaceStatus::from),
-            refused_writes: std::mem::take(&mut wire.refused_writes),
-            answering_supernodes: Vec::new(),
-            divergences: wire.divergences.drain(..).map(Divergence::from).collect(),
-            patches: wire.patches.map(PatchStatus::from),
-            stuck_folds: std::mem::take(&mut wire.stuck_folds),
-            webhooks: wire.webhooks.drain(..).map(WebhookStatus::from).collect(),
-            installation: Installation::try_from(wire)?,
             safety,
-            backup,
-            losses,
-            snapshots,
-            group_conflicts,
-            retired_clusters,
-            access,
-            replication,
-            gateways,
             stores,
-            overlay,
-            tiers,
+            redis_tls_addresses,
             erasure,
+            overlay: OverlayStatus::from(&wire),
+            broken_links: links::confirmed(&wire),
+            stalled_servers: links::servers_with(&wire, |member| member.disk_stalled),
+            full_servers: links::servers_with(&wire, |member| member.disk_full),
+            supernodes_have_automatic_voters: wire.names.as_ref().is_some_and(|names| names.automatic_voters),
+            settings_notices: wire.machines.iter().flat_map(notices_of).collect(),
+            names: wire.names.unwrap_or_default().into(),
+            clusters: wire.clusters.into_iter().map(ClusterState::try_from).collect::<Result<_, _>>()?,
+            files: wire.files,
+            size: ByteCount::new(wire.logical_bytes),
+            uploads_open: wire.uploads_open,
+            buckets_with_one_copy: wire.buckets_with_one_copy,
+            requests_queued: wire.requests_queued,
+            group_conflicts: wire.group_conflicts,
+            retired_clusters: wire.retired_clusters,
+            access: wire.access.map(AccessStatus::from),
+            backup: wire.backup.map(BackupStatus::from),
+            divergences: wire.divergences.into_iter().map(Divergence::from).collect(),
+            losses: wire.losses.map(LossStatus::from),
+            replication: wire.replication.map(ReplicationStatus::from),
+            snapshots: wire.snapshots.map(SnapshotStatus::from),
+            patches: wire.patches.map(PatchStatus::from),
+            stuck_folds: wire.stuck_folds,
+            space: wire.space.map(SpaceStatus::from),
+            refused_writes: wire.refused_writes,
+            gateways: wire.gateways.into_iter().map(GatewayStatus::from).collect(),
+            dropped_stores: wire.dropped_stores,
+            tiers: wire.tiers.into_iter().map(TierStatus::from).collect(),
+            webhooks: wire.webhooks.into_iter().map(WebhookStatus::from).collect(),
+            machines: wire.machines.into_iter().map(Machine::from).collect(),
+            answering_supernodes: Vec::new(),
+            settings_differences: Vec::new(),
         })
     }
 }
@@ -304,16 +286,23 @@ impl From<&wire::ClusterStatus> for Safety {
             arbiters: arbiters.map(|member| NodeId::new(member.node_id)).collect(),
             unreplicated_chunks: repair.unreplicated_chunks,
             shards: stores.flat_map(list_shard_voters).collect(),
-            misplaced_chunks: wire.misplaced_chunks,
             misplaced_held_because: repair.misplaced_held_because,
-            unreadable_unknown_because: repair.unreadable_unknown_because,
             blocked_disk_drains: drains.map(|one| ((NodeId::new(one.node_id), one.path), one.reason)).collect(),
         }
     }
 }
 
 impl Client {
-    /// Like [`Client::status`], but also returns misplaced chunks, blocked drains, broken links and refused groups.
+    /// Returns the status of the whole installation: groups, leaders, nodes, space and effective durability.
+    ///
+    /// # Errors
+    /// `Denied` without a valid token.
+    pub async fn status(&self) -> Result<Report, Error> {
+        self.survey_supernodes().await?.reply.try_into()
+    }
+
+    /// Like [`Client::status`], but also tries to reach the members that may be down or cut off, so that it finds their
+    /// broken links. That can take 1.5 s.
     ///
     /// # Errors
     /// `Denied` without a valid token.

@@ -17,11 +17,11 @@ use crate::problem::Problem;
     responses((status = OK, description = "The status, whatever the health", body = Status)))]
 pub(super) async fn get_status(WithoutQuorum(client): WithoutQuorum) -> Result<Json<Value>, Problem> {
     let report = client.report().await?;
-    let findings = report.problems().into_iter().map(|it| json!({"health": it.health, "text": it.text, "fix": it.fix}));
-    let supernodes: Vec<NodeInfo> = report.installation.names.members.iter().map(NodeInfo::of_supernode).collect();
+    let supernodes: Vec<NodeInfo> = report.names.members.iter().map(NodeInfo::of_supernode).collect();
     let mut status = report.to_json(&[]);
     if let Value::Object(fields) = &mut status {
-        fields.extend([("findings".to_owned(), findings.collect()), ("supernodes".to_owned(), json!(supernodes))]);
+        fields.insert("findings".to_owned(), json!(report.problems()));
+        fields.insert("supernodes".to_owned(), json!(supernodes));
     }
     Ok(Json(status))
 }

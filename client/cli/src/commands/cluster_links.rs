@@ -54,7 +54,7 @@ pub(super) async fn list(context: &Context) -> Result<(), Failure> {
 /// Prints a note if there are no links (all clusters are then neighbours), or if some clusters have no neighbours.
 /// Neither case is obvious from the list of links.
 fn print_neighbour_note(console: &Console, report: &Report) {
-    let names = report.installation.clusters.iter().map(|cluster| cluster.name.as_str());
+    let names = report.clusters.iter().map(|cluster| cluster.name.as_str());
     let unlinked: Vec<&str> = names.filter(|name| report.overlay.linked_to(name).is_empty()).collect();
     if report.overlay.links.is_empty() {
         console.note("there are no links, so all clusters are neighbours");
@@ -80,6 +80,6 @@ pub(super) fn status_lines(console: &Console, report: &Report) -> Vec<String> {
             cache.map(|it| format!("{} of {}", ByteCount::new(it.used_bytes), ByteCount::new(it.capacity_bytes)));
         vec![format!("  {name}"), cache.unwrap_or_else(|| "-".to_owned()), neighbours]
     };
-    let rows: Vec<_> = report.installation.clusters.iter().map(|cluster| row(&cluster.name)).collect();
+    let rows: Vec<_> = report.clusters.iter().map(|cluster| row(&cluster.name)).collect();
     console.format_table(&["  CLUSTER", "READ CACHE", "NEIGHBOURS"], &rows, &[])
 }

@@ -106,7 +106,7 @@ pub(super) async fn retire(context: &Context, args: RetireArgs) -> Result<(), Fa
     preflight::require_admin(client).await?;
     let report = client.report().await?;
     let is_drained = report.replication.as_ref().is_some_and(|status| status.is_drained(&name));
-    let cluster = report.installation.clusters.iter().find(|cluster| cluster.name == name);
+    let cluster = report.clusters.iter().find(|cluster| cluster.name == name);
     if cluster.is_none() && (dry_run || (console.can_ask() && !context.options.yes)) {
         return Err(Failure::of(ErrorCode::ClusterNotFound, format!("there is no cluster {name:?}, or it is retired")));
     }

@@ -52,7 +52,7 @@ pub(crate) async fn run(context: &Context, Args { verb: Verb::Status { wait } }:
     let report = if wait { wait_until_settled(context, client).await? } else { client.report().await? };
     let warnings = report.erasure_warnings(buckets.iter().filter_map(|bucket| bucket.erasure?.code()));
     if console.is_json() {
-        let clusters = Vec::from_iter(report.installation.clusters.iter().map(|it| report.erasure_of(&it.name)));
+        let clusters = Vec::from_iter(report.clusters.iter().map(|it| report.erasure_of(&it.name)));
         let settled = clusters.iter().all(|cluster| !cluster.busy);
         return console.document(&json!({ "settled": settled, "clusters": clusters, "warnings": warnings }));
     }
@@ -113,7 +113,7 @@ impl Waiter {
     /// Fails if a cluster has been on hold or silent for too long.
     fn is_settled(&mut self, report: &Report, now: Duration) -> Result<bool, Failure> {
         let mut is_settled = true;
-        for cluster in &report.installation.clusters {
+        for cluster in &report.clusters {
             let (name, status) = (&cluster.name, report.erasure_of(&cluster.name));
             let sent = cluster.report_age.map(|age| now.saturating_sub(age));
             let reported_at = self.reported_at.entry(name.clone()).or_default();
@@ -191,7 +191,7 @@ mod tests {
 
     /// The cluster's report is 1 second old.
     fn report(busy: bool, held_because: Option<&str>) -> Report {
-        let mut report = Report::from(crate::fixture::installation());
+        let mut report = crate::fixture::installation();
         let mut status = report.erasure_of("alpha");
         (status.busy, status.held_because) = (busy, held_because.map(str::to_owned));
         report.erasure.push(status);
@@ -226,7 +226,7 @@ mod tests {
     #[test]
     fn wait_survives_a_missing_report_but_not_a_long_silence() {
         let mut silent = report(false, None);
-        silent.installation.clusters[0].report_age = None;
+        silent.clusters[0].report_age = None;
         let result = poll(&[(100, &report(true, None)), (101, &silent), (160, &silent)]);
         assert_eq!(result.unwrap_err(), "cluster alpha does not report");
     }

@@ -62,7 +62,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         Verb::Status { files: true } => {
             return losses::print_unreadable(console, &context.connection(None).await?.client).await;
         }
-        Verb::Plan => return report(context).await?.installation.clusters.iter().try_for_each(|it| plan(console, it)),
+        Verb::Plan => return report(context).await?.clusters.iter().try_for_each(|it| plan(console, it)),
         Verb::Status { files: false } => return print_status(console, &report(context).await?),
         Verb::Start { cluster, force, accept_unplanned } => (cluster, Action::Start, force, accept_unplanned),
         Verb::Pause { cluster } => (cluster, Action::Pause, false, false),
@@ -76,8 +76,9 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 /// Returns the report, and says which of its counts are incomplete.
 async fn report(context: &Context) -> Result<Report, Failure> {
     let (console, report) = (&context.console, context.connection(None).await?.client.report().await?);
-    for (name, safety) in report.safety.iter().filter(|(_, safety)| !safety.unreadable_unknown_because.is_empty()) {
-        let (name, reason) = (console.name(name), &safety.unreadable_unknown_because);
+    for cluster in report.clusters.iter().filter(|cluster| !cluster.unreadable_unknown_because.is_empty()) {
+        let name = console.name(&cluster.name);
+        let reason = &cluster.unreadable_unknown_because;
         console.note(&format!("the number of unreadable files in cluster {name} is not known yet: {reason}"));
     }
     if report.losses.as_ref().is_some_and(|losses| losses.versions > 0) {
@@ -87,14 +88,13 @@ async fn report(context: &Context) -> Result<Report, Failure> {
 }
 
 fn print_status(console: &Console, report: &Report) -> Result<(), Failure> {
-    report.installation.clusters.iter().try_for_each(|cluster| {
-        let safety = report.safety_of(&cluster.name);
+    report.clusters.iter().try_for_each(|cluster| {
         let erasure = report.erasure_of(&cluster.name);
         let found = json!({
             "cluster": cluster.name,
             "under_replicated_chunks": cluster.under_replicated_chunks,
-            "misplaced_chunks": safety.misplaced_chunks,
-            "unreadable_unknown_because": safety.unreadable_unknown_because,
+            "misplaced_chunks": cluster.misplaced_chunks,
+            "unreadable_unknown_because": cluster.unreadable_unknown_because,
             "repair": cluster.repair,
             "erasure_held_because": erasure.held_because,
         });

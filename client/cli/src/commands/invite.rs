@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client::Client;
 use client::machines::{OpenInvitation, ServerRole};
-use client::names::{Installation, Member, Replication};
+use client::names::{Member, Replication, Report};
 use common::units::Span;
 use proto::error::ErrorCode;
 use serde_json::json;
@@ -110,7 +110,7 @@ fn join_roles(roles: &[ServerRole], separator: &str) -> String {
     Vec::from_iter(roles.iter().map(ServerRole::to_string)).join(separator)
 }
 
-fn choose_cluster<'a>(installation: &'a Installation, wanted: Option<&str>) -> Result<&'a str, Failure> {
+fn choose_cluster<'a>(installation: &'a Report, wanted: Option<&str>) -> Result<&'a str, Failure> {
     let names = Vec::from_iter(installation.clusters.iter().map(|cluster| cluster.name.as_str()));
     let hint = format!("name one with --cluster: {}", names.join(", "));
     match (wanted, names.as_slice()) {

@@ -21,8 +21,8 @@ use client::Client;
 use client::access::AccessStatus;
 use client::health::Health;
 use client::names::{
-    ClusterState, DiskInfo, GatewayState, GatewayStatus, GroupState, Installation, Member, NodeInfo, NodeState,
-    PatchStatus, Replication, Report, SnapshotStatus,
+    ClusterState, DiskInfo, GatewayState, GatewayStatus, GroupState, Member, NodeInfo, NodeState, PatchStatus,
+    Replication, Report, SnapshotStatus,
 };
 
 /// Shows health, leaders, nodes, space and missing copies.
@@ -50,23 +50,23 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     loop {
         let mut status = connection.client.report().await;
         let mut mounts = None;
-        if let Ok(Report { installation, broken_links, settings_differences, .. }) = &mut status {
+        if let Ok(report) = &mut status {
             // Certificates and keys are checked only once, because that needs a connection to every server.
-            let checking = expiring.is_none().then(|| check_certificates_and_keys(context, installation));
+            let checking = expiring.is_none().then(|| check_certificates_and_keys(context, report));
             let comparing =
-                has_admin_details(installation).then(|| connection.client.compare_supernode_settings(installation));
+                has_admin_details(report).then(|| connection.client.compare_supernode_settings(&report.names));
             // Each of these may wait for a silent server.
             let (checked, own_links, listed, differences) = tokio::join!(
                 OptionFuture::from(checking),
-                connection.client.find_own_broken_links(installation),
-                list_mounts(context, &connection.client, installation),
+                connection.client.find_own_broken_links(report),
+                list_mounts(context, &connection.client, report),
                 OptionFuture::from(comparing),
             );
             if let Some((warnings, summary)) = checked.transpose()? {
                 (expiring, keys) = (Some(warnings), summary);
             }
-            broken_links.extend(own_links);
-            *settings_differences = differences.unwrap_or_default();
+            report.broken_links.extend(own_links);
+            report.settings_differences = differences.unwrap_or_default();
             mounts = listed;
         }
         let expiring = expiring.as_deref().unwrap_or_default();
@@ -103,7 +103,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 }
 
 /// `None` without a leader, or without an answer in time.
-async fn list_mounts(context: &Context, client: &Client, installation: &Installation) -> Option<Vec<lease::Row>> {
+async fn list_mounts(context: &Context, client: &Client, installation: &Report) -> Option<Vec<lease::Row>> {
     installation.names.leader.as_ref()?;
     let rows = context.seams.clock.timeout(MOUNTS_WAIT, lease::fetch(client)).await?.ok()?;
     Some(rows.into_iter().filter(lease::Row::is_mount).collect())
@@ -112,7 +112,7 @@ async fn list_mounts(context: &Context, client: &Client, installation: &Installa
 /// Returns the warnings about certificates and the summary of the master keys. Only administrators get them.
 async fn check_certificates_and_keys(
     context: &Context,
-    installation: &Installation,
+    installation: &Report,
 ) -> Result<(Vec<String>, Option<String>), Failure> {
     if !has_admin_details(installation) {
         return Ok((Vec::new(), None));
@@ -138,7 +138,7 @@ fn check(health: Health) -> Result<(), Failure> {
 }
 
 /// Whether the status includes space and load, which only administrators see.
-pub(crate) fn has_admin_details(installation: &Installation) -> bool {
+pub(crate) fn has_admin_details(installation: &Report) -> bool {
     installation.clusters.iter().any(|cluster| cluster.load.capacity.get() > 0)
 }
 
@@ -151,26 +151,25 @@ pub(crate) const fn colour(health: Health) -> Colour {
 }
 
 /// Summarizes the stored data, for example `3 files, 1 MiB, 0 uploads in progress`.
-pub(crate) fn summarize_contents(installation: &Installation) -> String {
+pub(crate) fn summarize_contents(installation: &Report) -> String {
     let (files, uploads) = (installation.files, installation.uploads_open);
     format!("{}, {}, {} in progress", human::count(files, "file"), installation.size, human::count(uploads, "upload"))
 }
 
 fn lines(console: &Console, report: &Report, expiring: &[String]) -> Vec<String> {
-    let installation = &report.installation;
     let (health, problems) = report.assess();
     let health = console.paint_out(colour(health), &human::word(&health));
-    let mut lines = vec![format!("{health}  {}", summarize_contents(installation))];
+    let mut lines = vec![format!("{health}  {}", summarize_contents(report))];
     lines.extend(problems.iter().chain(expiring).map(|problem| format!("  - {problem}")));
-    if installation.buckets_with_one_copy > 0 {
-        let buckets = human::count(installation.buckets_with_one_copy, "bucket");
+    if report.buckets_with_one_copy > 0 {
+        let buckets = human::count(report.buckets_with_one_copy, "bucket");
         lines.push(format!("  {buckets} with reduced durability: a single copy of each file"));
     }
     lines.extend([format!("may fail: {}", report.fault_tolerance()), String::new()]);
-    lines.extend(names_lines(console, &installation.names));
-    for cluster in &installation.clusters {
+    lines.extend(names_lines(console, &report.names));
+    for cluster in &report.clusters {
         lines.push(String::new());
-        lines.extend(cluster_lines(console, cluster, report.safety_of(&cluster.name).misplaced_chunks));
+        lines.extend(cluster_lines(console, cluster));
     }
     if let Some(status) = &report.space {
         lines.push(String::new());
@@ -199,7 +198,7 @@ fn lines(console: &Console, report: &Report, expiring: &[String]) -> Vec<String>
     }
     if !report.gateways.is_empty() {
         lines.extend([String::new(), console.paint_out(Colour::Bold, "gateways")]);
-        lines.extend(gateway_lines(console, &report.gateways, has_admin_details(installation)));
+        lines.extend(gateway_lines(console, &report.gateways, has_admin_details(report)));
     }
     if let Some(status) = &report.replication
         && (status.replicated_buckets > 0 || !status.draining.is_empty())
@@ -351,14 +350,15 @@ fn describe_replication(console: &Console, member: &Member) -> String {
     }
 }
 
-fn cluster_lines(console: &Console, cluster: &ClusterState, misplaced_chunks: Option<u64>) -> Vec<String> {
+fn cluster_lines(console: &Console, cluster: &ClusterState) -> Vec<String> {
     let leader = cluster.leader.as_deref().unwrap_or("none");
     let title = format!("cluster {}  leader {leader}, term {}", cluster.name, cluster.term);
     let reduced = if cluster.durability.reduced { ", reduced durability" } else { "" };
     // Only administrators see space and load.
     let sees_load = cluster.load.capacity.get() > 0;
-    let misplaced =
-        misplaced_chunks.map_or_else(|| "placement not checked yet".to_owned(), |chunks| format!("{chunks} misplaced"));
+    let misplaced = cluster
+        .misplaced_chunks
+        .map_or_else(|| "placement not checked yet".to_owned(), |chunks| format!("{chunks} misplaced"));
     let space = format!(
         "{} used of {}, {} free on its disks; {}, {} under-replicated, {misplaced}; ",
         cluster.load.used,
@@ -440,7 +440,7 @@ mod tests {
     fn a_status_names_leaders_and_nodes() {
         let sink = || Box::new(std::io::sink());
         let console = Console::to_writers(&Options::default(), sink(), sink());
-        let text = lines(&console, &installation().into(), &["a certificate expires".to_owned()]).join("\n");
+        let text = lines(&console, &installation(), &["a certificate expires".to_owned()]).join("\n");
         for part in [
             "healthy  3 files, 1 MiB",
             "leader supernode-1",
@@ -459,9 +459,9 @@ mod tests {
     #[test]
     fn misplaced_chunks_are_shown_and_fail_the_check() {
         let exit = |report: &Report| check(report.assess().0).err().map(|failure| failure.exit);
-        let mut report = Report::from(installation());
+        let mut report = installation();
         assert_eq!((exit(&report), &report.to_json(&[])["clusters"][0]["misplaced_chunks"]), (None, &Value::Null));
-        report.safety.entry("alpha".to_owned()).or_default().misplaced_chunks = Some(2);
+        report.clusters[0].misplaced_chunks = Some(2);
         let status = report.to_json(&[]);
         assert!(status["health"] == "degraded" && status["clusters"][0]["misplaced_chunks"] == 2, "{status}");
         assert!(status["files"] == 3 && status["clusters"][0]["chunks"] == 4, "{status}");
@@ -471,7 +471,7 @@ mod tests {
 
     #[test]
     fn status_has_headers_only_on_a_terminal() {
-        let text = |is_terminal| lines(&Console::discarding(is_terminal), &installation().into(), &[]).join("\n");
+        let text = |is_terminal| lines(&Console::discarding(is_terminal), &installation(), &[]).join("\n");
         let (terminal, piped) = (text(true), text(false));
         assert!(terminal.contains("  SUPERNODE") && terminal.contains("  NODE"), "{terminal}");
         assert_eq!(terminal.lines().count(), piped.lines().count() + 2, "{terminal}");

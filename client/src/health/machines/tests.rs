@@ -7,9 +7,9 @@ use crate::names::{Durability, Safety, VotePolicy};
 /// An installation of `dbfs server`. Each word of `layout`, such as `a1`, is the machine and the disk of one supernode
 /// and one node. The first `voters` of each kind vote.
 pub(crate) fn report(layout: &str, voters: u32) -> Report {
-    let mut report = Report::from(installation());
-    let names = &mut report.installation.names;
-    let cluster = &mut report.installation.clusters[0];
+    let mut report = installation();
+    let names = &mut report.names;
+    let cluster = &mut report.clusters[0];
     let sample = std::mem::take(&mut cluster.nodes).remove(0);
     names.members.clear();
     for (at, word) in (1..).zip(layout.split(' ')) {
@@ -37,15 +37,16 @@ pub(crate) fn report(layout: &str, voters: u32) -> Report {
     let hosts = report.machines.len().min(2) as u32;
     cluster.durability =
         Durability { copies: cluster.nodes.len().min(2) as u32, reduced: voters < 3, hosts, zones: hosts };
-    let safety = Safety { misplaced_chunks: Some(0), automatic_durability: true, ..Safety::default() };
+    cluster.misplaced_chunks = Some(0);
+    let safety = Safety { automatic_durability: true, ..Safety::default() };
     report.safety.insert("alpha".into(), safety);
     report
 }
 
 /// Stops the supernode and the node of the word at `index` of the layout.
 pub(crate) fn stop(report: &mut Report, index: usize) {
-    report.installation.names.members[index].replication = Replication::Silent;
-    let node = &mut report.installation.clusters[0].nodes[index];
+    report.names.members[index].replication = Replication::Silent;
+    let node = &mut report.clusters[0].nodes[index];
     node.member.replication = Replication::Silent;
     node.state = NodeState::Dead;
 }
@@ -69,7 +70,7 @@ fn every_stage_is_healthy_unless_durability_is_reduced_by_hand() {
 #[test]
 fn grown_cluster_is_degraded_until_its_placement_is_checked() {
     let mut report = report("a1 b1 c1 a2", 3);
-    report.safety.get_mut("alpha").unwrap().misplaced_chunks = None;
+    report.clusters[0].misplaced_chunks = None;
     assert_one_problem(&report, Health::Degraded, "is checking whether its copies are spread");
 }
 
@@ -81,8 +82,8 @@ fn dead_machine_is_one_problem_until_it_is_removed() {
     assert_eq!(report.problems().len(), 4, "its gateway shows that the machine runs");
     report.gateways[3].state = GatewayState::Silent;
     assert_one_problem(&report, Health::Degraded, "`dbfs node decommission --host d --force`");
-    report.installation.names.members.truncate(3);
-    report.installation.clusters[0].nodes.truncate(3);
+    report.names.members.truncate(3);
+    report.clusters[0].nodes.truncate(3);
     assert_one_problem(&report, Health::Degraded, "its servers have not started");
     report.machines.pop();
     report.gateways[0].state = GatewayState::Silent;
@@ -103,11 +104,11 @@ fn unmounted_disk_is_one_problem() {
 #[test]
 fn machine_may_be_switched_off_only_if_all_its_servers_are_drained() {
     let mut report = report("a1 b1 c1 d1", 3);
-    report.installation.clusters[0].nodes[3].state = NodeState::Drained;
+    report.clusters[0].nodes[3].state = NodeState::Drained;
     assert_one_problem(&report, Health::Healthy, "is drained: it may be retired");
     stop(&mut report, 3);
     report.gateways[3].state = GatewayState::Silent;
-    report.installation.names.members[3].vote_policy = VotePolicy::Excluded;
-    report.installation.clusters[0].nodes[3].state = NodeState::Drained;
+    report.names.members[3].vote_policy = VotePolicy::Excluded;
+    report.clusters[0].nodes[3].state = NodeState::Drained;
     assert_one_problem(&report, Health::Healthy, "machine d is drained");
 }

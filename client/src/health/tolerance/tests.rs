@@ -16,7 +16,7 @@ fn assert_line(report: &Report, may_fail: MayFail, words: &str) {
 /// Three machines with two disks each, after `change`.
 fn changed(change: impl FnOnce(&mut ClusterState, &mut Safety)) -> Report {
     let mut report = report("a1 b1 c1 a2 b2 c2", 3);
-    change(&mut report.installation.clusters[0], report.safety.get_mut("alpha").unwrap());
+    change(&mut report.clusters[0], report.safety.get_mut("alpha").unwrap());
     report
 }
 
@@ -27,7 +27,7 @@ fn each_stage_names_its_limit_and_the_next_step() {
     assert_line(&report("a1 a2 a3", 3), MayFail::Disk, "one machine; add 2 machines with `dbfs invite`");
     assert_line(&report("a1 a2 b1", 3), MayFail::Disk, "needs machine a; add 1 machine");
     assert_eq!(report("a1 b1 c1", 3).fault_tolerance().to_string(), "any one machine");
-    assert_line(&installation().into(), MayFail::Process, "all servers run on one machine");
+    assert_line(&installation(), MayFail::Process, "all servers run on one machine");
 }
 
 #[test]
@@ -45,8 +45,8 @@ fn missing_unspread_or_uncounted_copies_lower_the_claim() {
     assert_line(&changed(|cluster, _| cluster.nodes[5].state = NodeState::Suspect), MayFail::Nothing, "c-disk-6");
     assert_line(&changed(|cluster, _| cluster.report_age = None), MayFail::Nothing, "unknown");
     assert_line(&changed(|_, safety| safety.unreplicated_chunks = 1), MayFail::Nothing, "single copy");
-    assert_line(&changed(|_, safety| safety.misplaced_chunks = Some(1)), MayFail::Disk, "not spread yet");
-    assert_line(&changed(|_, safety| safety.misplaced_chunks = None), MayFail::Disk, "has not checked");
+    assert_line(&changed(|cluster, _| cluster.misplaced_chunks = Some(1)), MayFail::Disk, "not spread yet");
+    assert_line(&changed(|cluster, _| cluster.misplaced_chunks = None), MayFail::Disk, "has not checked");
 }
 
 #[test]
@@ -73,8 +73,8 @@ fn zone_may_fail_only_if_the_voters_span_three() {
     {
         let mut report = report("a1 b1 c1", 3);
         for (at, zone) in zones.char_indices() {
-            report.installation.names.members[at].zone = zone.into();
-            report.installation.clusters[0].nodes[at].member.zone = zone.into();
+            report.names.members[at].zone = zone.into();
+            report.clusters[0].nodes[at].member.zone = zone.into();
         }
         assert_line(&report, may_fail, words);
     }
@@ -105,7 +105,7 @@ fn claim_equals_the_result_of_trying_every_failure() {
         let mut report = report(&places.join(" "), 3);
         stopped.iter().for_each(|at| stop(&mut report, *at));
         let hosts = BTreeSet::from_iter(running.iter().map(|at| &places[*at][..1]));
-        report.installation.clusters[0].durability.hosts = hosts.len().min(2) as u32;
+        report.clusters[0].durability.hosts = hosts.len().min(2) as u32;
         assert_eq!(report.fault_tolerance().may_fail, try_all_failures(&places, &running), "{places:?} {stopped:?}");
     }
 }

@@ -211,7 +211,13 @@ async fn add_installation(context: &Context, archive: &mut Archive, redactor: &m
         redactor.users.extend(client.stores().await.into_iter().flatten().map(|store| store.name));
         let report = client.report().await?;
         let (health, problems) = report.assess();
-        Ok::<_, Failure>(json!({ "health": health, "problems": problems, "installation": report.installation }))
+        // The rest of the report has names and URLs that the redactor does not know.
+        let installation = json!({
+            "names": report.names, "clusters": report.clusters, "files": report.files,
+            "logical_bytes": report.size.get(), "uploads_open": report.uploads_open,
+            "buckets_with_one_copy": report.buckets_with_one_copy, "requests_queued": report.requests_queued,
+        });
+        Ok::<_, Failure>(json!({ "health": health, "problems": problems, "installation": installation }))
     };
     let status = status.await;
     let findings = doctor::check(context, None).await.map(|findings| json!(findings));

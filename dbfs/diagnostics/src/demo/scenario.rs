@@ -10,7 +10,7 @@ use std::time::Duration;
 use cli::output::failure::{Exit, Failure};
 use cli::output::human;
 use client::Client;
-use client::names::{Installation, ListOptions, NodeState, SearchQuery};
+use client::names::{ListOptions, NodeState, Report, SearchQuery};
 use client::upload::{Checkpoint, Source, UploadOptions, UploadReceipt};
 use common::ids::{Digest, NodeId};
 use common::path::RemotePath;
@@ -338,7 +338,7 @@ async fn kill_cluster(demo: &mut DemoEnvironment, client: &Client, dead: &[Strin
     demo.print_result(&format!("{} read intact from the other cluster, {elapsed} after the kill", count(digests.len())))
 }
 
-fn node_name(status: &Installation, cluster: &str, node: NodeId) -> Result<String, Failure> {
+fn node_name(status: &Report, cluster: &str, node: NodeId) -> Result<String, Failure> {
     let cluster = status.clusters.iter().find(|state| state.name == cluster);
     let found = cluster.and_then(|cluster| cluster.nodes.iter().find(|info| info.member.node == node));
     found.map(|info| info.member.name.clone()).ok_or_else(|| demo_failure(format!("status does not know node {node}")))

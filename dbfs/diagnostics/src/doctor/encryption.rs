@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use cli::context::Context;
 use cli::encryption::{ask_servers, summarize};
 use cli::output::failure::Failure;
-use client::names::Installation;
+use client::names::Report;
 use common::encryption::{MasterKeys, key_file};
 use raft_server::backup::stored::{self, Backup};
 use role::config::Config;
@@ -57,7 +57,7 @@ fn check_latest_backup(directory: &Path, keys: &MasterKeys) -> Option<Finding> {
 }
 
 /// Returns `None` if no server encrypts.
-pub(super) async fn compare(context: &Context, installation: &Installation) -> Result<Option<Finding>, Failure> {
+pub(super) async fn compare(context: &Context, installation: &Report) -> Result<Option<Finding>, Failure> {
     let servers = ask_servers(context, installation).await?;
     let unencrypted = servers.iter().filter(|server| server.encrypted == Some(false));
     let unencrypted = Vec::from_iter(unencrypted.map(|server| server.name.as_str())).join(", ");

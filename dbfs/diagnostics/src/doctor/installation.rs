@@ -23,12 +23,12 @@ pub(super) async fn check(context: &Context) -> Result<Vec<Finding>, Failure> {
     let report = connection.client.report().await?;
     let mut findings = check_report(&report);
     findings.extend(endpoints::probe(context, &report).await);
-    if report.installation.names.leader.is_some() {
+    if report.names.leader.is_some() {
         findings.extend(sso::check_installation(&connection.client).await);
     }
     let renewal = Renewal::of_installation(&report);
     let excused = report.excused_processes();
-    let mut installation = report.installation;
+    let mut installation = report;
     let is_expected = |it: &Member| it.replication == Replication::UpToDate || !excused.contains(&it.name);
     installation.names.members.retain(is_expected);
     installation.clusters.iter_mut().for_each(|cluster| cluster.nodes.retain(|node| is_expected(&node.member)));
@@ -56,7 +56,6 @@ pub(super) async fn check(context: &Context) -> Result<Vec<Finding>, Failure> {
 
 /// Derives findings from the status of an installation.
 fn check_report(report: &Report) -> Vec<Finding> {
-    let installation = &report.installation;
     let finding = |Problem { health, text, fix, .. }| match health {
         Health::Healthy => Finding::hint(text, fix),
         Health::Degraded | Health::Unavailable => Finding::problem(text, fix),
@@ -66,34 +65,30 @@ fn check_report(report: &Report) -> Vec<Finding> {
         found.push(Finding::ok("the installation is healthy"));
     }
     // Only the leader knows which members answer, and only it has the reports of the clusters.
-    if installation.names.leader.is_none() {
+    if report.names.leader.is_none() {
         return found;
     }
     found.push(check_fault_tolerance(report));
-    found.extend(check_quorum_margin("the supernodes", installation.names.members.iter()));
-    if installation.buckets_with_one_copy > 0 {
-        let buckets = human::count(installation.buckets_with_one_copy, "bucket");
+    found.extend(check_quorum_margin("the supernodes", report.names.members.iter()));
+    if report.buckets_with_one_copy > 0 {
+        let buckets = human::count(report.buckets_with_one_copy, "bucket");
         let text = format!("{buckets} with a single copy of each file: the loss of one disk loses files");
         found.push(Finding::hint(text, "`dbfs bucket set NAME --copies 2` protects later uploads"));
     }
-    for cluster in &installation.clusters {
+    for cluster in &report.clusters {
         found.extend(check_quorum_margin(
             &format!("cluster {}", cluster.name),
             cluster.nodes.iter().map(|node| &node.member),
         ));
-        found.extend(check_replica_spread(
-            &cluster.name,
-            cluster.durability,
-            report.safety_of(&cluster.name).misplaced_chunks,
-        ));
+        found.extend(check_replica_spread(&cluster.name, cluster.durability, cluster.misplaced_chunks));
         let disks = cluster.nodes.iter().flat_map(|node| node.disks.iter().map(|disk| (&node.member.name, disk)));
         found.extend(disks.filter_map(|(node, disk)| check_disk(node, disk)));
     }
     let is_remote = |local: &Member, other: &Member| {
         !other.host.is_empty() && other.host != local.host && !is_loopback(&other.control)
     };
-    for (member, _) in members(installation).filter(|(member, _)| is_loopback(&member.control)) {
-        if members(installation).any(|(other, _)| is_remote(member, other)) {
+    for (member, _) in members(report).filter(|(member, _)| is_loopback(&member.control)) {
+        if members(report).any(|(other, _)| is_remote(member, other)) {
             let text = format!("{} advertises {}, which only its own machine can reach", member.name, member.control);
             let setting = if report.machines.is_empty() { "`advertise`" } else { "`dbfs server --address`" };
             found.push(Finding::problem(text, format!("set {setting} to an address that the others can reach")));

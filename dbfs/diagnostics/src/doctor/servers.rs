@@ -11,7 +11,7 @@ use cli::context::Context;
 use cli::output::failure::Failure;
 use cli::output::human;
 use client::health::members;
-use client::names::Installation;
+use client::names::Report;
 use common::tls::{self, ALPN_CONTROL};
 use futures::future::join_all;
 use proto::server::v1::server_client::ServerClient;
@@ -34,11 +34,7 @@ struct Answer<'a> {
 
 /// Queries all servers and compares their replies. Skips servers that do not respond, because the reachability check
 /// reports them.
-pub(super) async fn compare(
-    context: &Context,
-    ca_pem: &str,
-    installation: &Installation,
-) -> Result<Vec<Finding>, Failure> {
+pub(super) async fn compare(context: &Context, ca_pem: &str, installation: &Report) -> Result<Vec<Finding>, Failure> {
     let (config, clock) = (&Arc::new(tls::client_config(ca_pem, ALPN_CONTROL)?), &context.seams.clock);
     let asked = members(installation).map(|(member, role)| async move {
         let channel = proto::control::connect(&context.seams.network, &member.control, &role, Arc::clone(config));

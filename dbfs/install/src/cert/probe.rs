@@ -7,7 +7,7 @@ use cli::certificates::{expires_soon, shown_certificate};
 use cli::context::Context;
 use cli::output::failure::Failure;
 use client::health::members;
-use client::names::Installation;
+use client::names::Report;
 use common::tls::{self, ALPN_BULK, ALPN_CONTROL};
 use futures::future::join_all;
 use proto::error::ErrorCode;
@@ -27,11 +27,7 @@ pub struct ProbeResults {
 }
 
 /// Opens a TLS connection to each advertised address.
-pub async fn probe_servers(
-    context: &Context,
-    ca_pem: &str,
-    installation: &Installation,
-) -> Result<ProbeResults, Failure> {
+pub async fn probe_servers(context: &Context, ca_pem: &str, installation: &Report) -> Result<ProbeResults, Failure> {
     let connector = |alpn| tls::client_config(ca_pem, alpn).map(|config| TlsConnector::from(Arc::new(config)));
     let failed = |error: tls::Error| Failure::of(ErrorCode::Identity, common::error::chain(&error));
     let (control, data) = (connector(ALPN_CONTROL).map_err(failed)?, connector(ALPN_BULK).map_err(failed)?);

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use cli::context::Context;
 use cli::output::failure::Failure;
 use client::health::members;
-use client::names::Installation;
+use client::names::Report;
 use common::tls::{Role, is_cluster_name};
 use proto::SUPERNODES;
 use proto::error::ErrorCode;
@@ -104,16 +104,16 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 }
 
 /// Reads the status of the installation, and refuses a name that it has used.
-async fn check_name(context: &Context, name: &str) -> Result<Installation, Failure> {
+async fn check_name(context: &Context, name: &str) -> Result<Report, Failure> {
     let report = context.connection(None).await?.client.report().await?;
     if report.retired_clusters.iter().any(|retired| retired == name) {
         let message = format!("cluster {name} was retired, and its name cannot be used again");
         return Err(Failure::of(ErrorCode::Exists, message).at(name).hint("choose another name"));
     }
-    if report.installation.clusters.iter().any(|cluster| cluster.name == name) {
+    if report.clusters.iter().any(|cluster| cluster.name == name) {
         return Err(clusters::name_taken(name));
     }
-    Ok(report.installation)
+    Ok(report)
 }
 
 async fn add_local(context: &Context, args: &Args) -> Result<AddedCluster, Failure> {
@@ -195,7 +195,7 @@ fn hosts(args: &Args) -> Result<Vec<&str>, Failure> {
 }
 
 /// The configurations of the nodes. The first node founds the group.
-fn configure(args: &Args, hosts: &[&str], parent: &Path, installation: &Installation) -> Result<Vec<Config>, Failure> {
+fn configure(args: &Args, hosts: &[&str], parent: &Path, installation: &Report) -> Result<Vec<Config>, Failure> {
     let mut used = BTreeSet::from_iter(members(installation).flat_map(|(it, _)| [it.control.clone(), it.data.clone()]));
     let mut configs = Vec::new();
     for (at, host) in hosts.iter().enumerate() {

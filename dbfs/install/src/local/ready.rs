@@ -7,7 +7,7 @@ use cli::context::Context;
 use cli::output::failure::Failure;
 use cli::output::human;
 use client::Client;
-use client::names::{ClusterState, GatewayState, Installation, Login, NodeInfo, NodeState, Report};
+use client::names::{ClusterState, GatewayState, Login, NodeInfo, NodeState, Report};
 use proto::error::ErrorCode;
 
 use super::launch::{ExitedProcess, LocalProcesses};
@@ -83,12 +83,11 @@ pub(crate) async fn wait(
             let timeout = REQUEST_TIMEOUT.max(clock.now().since(began) / 3);
             known = context.shutdown.guard(clock.timeout(timeout, logging_in)).await.flatten().flatten();
         }
-        let report = match &known {
+        let status = match &known {
             Some((client, Some(_))) => clock.timeout(REQUEST_TIMEOUT, client.report()).await.and_then(Result::ok),
             _ => None,
         };
-        let gateways = gateway_rows(plan, report.as_ref());
-        let status = report.map(|report| report.installation);
+        let gateways = gateway_rows(plan, status.as_ref());
         let rows = with_missing([rows(plan, status.as_ref()), gateways].concat(), &missing);
         let waiting: Vec<String> = rows
             .iter()
@@ -154,7 +153,7 @@ async fn all_accept_connections(context: &Context, plan: &Plan) -> bool {
 }
 
 /// The names of the clusters with a leader; empty if the names group has none.
-fn clusters_with_leader(plan: &Plan, status: &Installation) -> Vec<String> {
+fn clusters_with_leader(plan: &Plan, status: &Report) -> Vec<String> {
     let has_leader = |cluster: &&Cluster| recent_state(cluster, status).is_some_and(|state| state.leader.is_some());
     match status.names.leader {
         Some(_) => plan.clusters.iter().filter(has_leader).map(|cluster| cluster.name.clone()).collect(),
@@ -163,7 +162,7 @@ fn clusters_with_leader(plan: &Plan, status: &Installation) -> Vec<String> {
 }
 
 /// The state of `cluster`, unless its report may be from the previous run.
-fn recent_state<'a>(cluster: &Cluster, status: &'a Installation) -> Option<&'a ClusterState> {
+fn recent_state<'a>(cluster: &Cluster, status: &'a Report) -> Option<&'a ClusterState> {
     let state = status.clusters.iter().find(|state| state.name == cluster.name);
     state.filter(|state| state.report_age.is_some_and(|age| age <= REPORT_AGE_MAX))
 }
@@ -215,7 +214,7 @@ async fn log_in(
 }
 
 /// The rows to show for `status`, which is `None` if the supernodes have not answered yet.
-fn rows(plan: &Plan, status: Option<&Installation>) -> Vec<Row> {
+fn rows(plan: &Plan, status: Option<&Report>) -> Vec<Row> {
     let supernodes = plan.supernodes.iter().map(|process| {
         let names = status.map(|status| &status.names);
         let leader = names.and_then(|names| names.leader.as_ref());
@@ -248,7 +247,7 @@ fn rows(plan: &Plan, status: Option<&Installation>) -> Vec<Row> {
 
 /// Whether `cluster` is retired. A founded cluster has registered, so it must be retired if it is missing from the
 /// status.
-fn is_retired(plan: &Plan, cluster: &Cluster, status: &Installation) -> bool {
+fn is_retired(plan: &Plan, cluster: &Cluster, status: &Report) -> bool {
     plan.is_founded(Kind::Chunkserver(cluster))
         && !status.clusters.is_empty()
         && status.clusters.iter().all(|state| state.name != cluster.name)

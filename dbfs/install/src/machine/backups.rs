@@ -54,7 +54,7 @@ impl Backups {
         let is_confirmed = status.backup.as_ref().is_some_and(|backup| backup.unconfirmed.is_empty());
         let is_default_directory = settings.base.supernode.backup.directory.as_os_str().is_empty();
         // After a restore on this machine, the supernodes must know the key of one of its nodes.
-        let mut nodes = status.installation.clusters.iter().flat_map(|cluster| &cluster.nodes);
+        let mut nodes = status.clusters.iter().flat_map(|cluster| &cluster.nodes);
         let has_joined = nodes.any(|node| node.member.host == machine.record.name && node.state == NodeState::Live)
             || !machine.record.roles.contains(&ServerRole::Chunkserver);
         let is_wanted = is_confirmed && is_default_directory && has_joined && self.machines.len() > 1;

@@ -121,7 +121,7 @@ impl<'a> MachineDisk<'a> {
             return Err(Failure::usage("you are logged in to another installation").hint("choose one with --profile"));
         }
         for process in leaving.iter().filter(|process| process.role == ServerRole::Chunkserver) {
-            let Some(group) = Group::of(&report.installation, record, process) else { continue };
+            let Some(group) = Group::of(&report, record, process) else { continue };
             let Some(node) = group.find(&process.name) else { continue };
             if node.state == NodeState::Live {
                 client.order_node(group.name, node.member.node, NodeOrder::Drain(None), true).await?;

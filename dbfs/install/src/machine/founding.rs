@@ -111,7 +111,7 @@ pub(super) async fn complete(
         client.login(&admin.user, &password.text).await?;
     }
     let report = client.report().await?;
-    if report.installation.clusters.iter().all(|cluster| cluster.leader.is_none()) {
+    if report.clusters.iter().all(|cluster| cluster.leader.is_none()) {
         return Err(Failure::of(ErrorCode::Start, format!("the cluster {} has no leader yet", record.cluster)));
     }
     let file = data.home.ca().join("ca.key");

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use cli::output::failure::Failure;
 use client::Client;
 use client::machines::ServerRole;
-use client::names::{ClusterState, Installation, NodeInfo, NodeOrder, NodeState, Report, VotePolicy};
+use client::names::{ClusterState, NodeInfo, NodeOrder, NodeState, Report, VotePolicy};
 use proto::SUPERNODES;
 
 use super::record::{Process, Record};
@@ -24,7 +24,7 @@ pub(super) struct Group<'a> {
 }
 
 impl<'a> Group<'a> {
-    fn of_supernodes(status: &Installation) -> Self {
+    fn of_supernodes(status: &Report) -> Self {
         let mut members: Vec<_> = status.names.members.iter().map(NodeInfo::of_supernode).collect();
         members.retain(|node| node.member.voter || node.member.vote_policy != VotePolicy::Retired);
         // A supernode has no data of its own, so its retirement need not wait until the group sets it aside.
@@ -44,7 +44,7 @@ impl<'a> Group<'a> {
         })
     }
 
-    pub(super) fn of(status: &'a Installation, record: &Record, process: &Process) -> Option<Self> {
+    pub(super) fn of(status: &'a Report, record: &Record, process: &Process) -> Option<Self> {
         match process.role {
             ServerRole::Supernode => Some(Self::of_supernodes(status)),
             ServerRole::Chunkserver => Self::of_cluster(status.clusters.iter().find(|it| it.name == record.cluster)?),
@@ -118,9 +118,8 @@ impl<'a> Group<'a> {
 
 /// Advances all automatic retirements by one step. Returns the processes of this machine that have left their groups.
 pub(super) async fn retire_unneeded(client: &Client, report: &Report, record: &Record) -> Vec<String> {
-    let status = &report.installation;
-    let mut groups = Vec::from_iter(status.clusters.iter().filter_map(Group::of_cluster));
-    groups.push(Group::of_supernodes(status));
+    let mut groups = Vec::from_iter(report.clusters.iter().filter_map(Group::of_cluster));
+    groups.push(Group::of_supernodes(report));
     for group in &groups {
         for node in &group.members {
             // This includes the members of other machines, which may not be logged in.
@@ -131,7 +130,7 @@ pub(super) async fn retire_unneeded(client: &Client, report: &Report, record: &R
     }
     let mut retired = Vec::new();
     for process in &record.processes {
-        let Some(group) = Group::of(status, record, process).filter(|group| group.can_spare(record, process)) else {
+        let Some(group) = Group::of(report, record, process).filter(|group| group.can_spare(record, process)) else {
             continue;
         };
         let has_left = match group.find(&process.name) {

@@ -343,12 +343,11 @@ impl Supervisor<'_> {
 
 /// The reason why the installation does not rely on `process` yet, if there is one.
 fn find_delay(report: &Report, record: &Record, process: &Process) -> Option<String> {
-    let status = &report.installation;
     if process.role == ServerRole::Gateway {
-        let refusal = status.clusters.iter().find(|cluster| cluster.name == record.cluster && !cluster.accepts_files);
+        let refusal = report.clusters.iter().find(|cluster| cluster.name == record.cluster && !cluster.accepts_files);
         return refusal.map(|cluster| format!("the cluster accepts no files: {}", cluster.refuses_because));
     }
-    let Some(group) = Group::of(status, record, process) else {
+    let Some(group) = Group::of(report, record, process) else {
         return Some("its cluster has not reported yet".to_owned());
     };
     match group.find(&process.name).map(|node| node.state) {

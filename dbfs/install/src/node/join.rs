@@ -78,7 +78,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         (config, Role::Chunkserver(args.cluster.clone()), "chunkserver", heading)
     };
     let inherited = connected_installation(context).and_then(|home| configured_source(context, &home));
-    config.encryption = args.keys.choose(context, inherited, Some(&report.installation)).await?;
+    config.encryption = args.keys.choose(context, inherited, Some(&report)).await?;
     if !args.dry_run {
         create_for_server(&directory)?;
         issue_identity(args.ca_dir.as_deref(), role, &args.host, &directory.join("identity"))?;
@@ -101,7 +101,7 @@ fn check_name<'a>(args: &Args, mut members: impl Iterator<Item = &'a Member>) ->
 }
 
 fn configure_supernode(args: &Args, directory: &Path, report: &Report) -> Result<Config, Failure> {
-    let names = &report.installation.names;
+    let names = &report.names;
     if args.data.is_some() || !args.disk.is_empty() {
         return Err(Failure::usage("a supernode stores no chunks: leave out --data and --disk"));
     }
@@ -119,14 +119,13 @@ fn configure_supernode(args: &Args, directory: &Path, report: &Report) -> Result
 }
 
 fn configure_node(args: &Args, directory: &Path, report: &Report) -> Result<Config, Failure> {
-    let installation = &report.installation;
     let unknown =
         || Failure::of(ErrorCode::ClusterNotFound, format!("there is no cluster {}", args.cluster)).at(&args.cluster);
-    let cluster = installation.clusters.iter().find(|cluster| cluster.name == args.cluster).ok_or_else(unknown)?;
+    let cluster = report.clusters.iter().find(|cluster| cluster.name == args.cluster).ok_or_else(unknown)?;
     check_name(args, cluster.nodes.iter().map(|node| &node.member))?;
     let (host, control, data, disks) = (args.host.as_str(), args.control, args.data, args.disk.clone());
     let node = NewNode { cluster: &args.cluster, name: &args.name, directory, host, control, data, disks };
-    let mut config = node.configure(installation)?;
+    let mut config = node.configure(report)?;
     let own = &mut config.chunkserver;
     own.join = cluster.nodes.iter().map(|node| node.member.control.clone()).collect();
     if cluster.voters_wanted == 0 {

@@ -7,7 +7,7 @@ use chunkstore::config::DirectoryConfig;
 use cli::context::Context;
 use cli::encryption::ask_servers;
 use cli::output::failure::Failure;
-use client::names::Installation;
+use client::names::Report;
 use common::tls::{CertificateContent, Identity, Role};
 use proto::error::ErrorCode;
 use role::config::Config;
@@ -40,7 +40,7 @@ impl KeyArgs {
         &self,
         context: &Context,
         inherited: Option<KeySource>,
-        installation: Option<&Installation>,
+        installation: Option<&Report>,
     ) -> Result<KeySource, Failure> {
         if self.unencrypted {
             return Ok(KeySource::default());
@@ -78,7 +78,7 @@ pub(crate) struct NewNode<'a> {
 
 impl NewNode<'_> {
     /// The node's configuration, without the settings of its Raft group.
-    pub(crate) fn configure(self, installation: &Installation) -> Result<Config, Failure> {
+    pub(crate) fn configure(self, installation: &Report) -> Result<Config, Failure> {
         let mut config = Config::default();
         let own = &mut config.chunkserver;
         self.cluster.clone_into(&mut own.cluster);

@@ -20,7 +20,7 @@ const REPORT_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// Returns the installation's spelling of the machine `name`.
 pub(super) fn resolve_name(report: &Report, name: &str) -> Result<String, Failure> {
-    let hosts = members(&report.installation).map(|(member, _)| member.host.as_str());
+    let hosts = members(report).map(|(member, _)| member.host.as_str());
     let known = BTreeSet::from_iter(hosts.chain(report.machines.iter().map(|machine| machine.name.as_str())));
     match known.get(name).or_else(|| known.iter().find(|host| host.eq_ignore_ascii_case(name))) {
         Some(host) => Ok((*host).to_owned()),
@@ -46,7 +46,7 @@ pub(super) fn find_uncertainty(report: &Report, host: &str, order: NodeOrder) ->
         NodeState::Dead | NodeState::Drained => false,
         state => state == NodeState::Suspect || node.member.replication == Replication::Silent,
     };
-    report.installation.clusters.iter().find_map(|cluster| {
+    report.clusters.iter().find_map(|cluster| {
         let is_affected = nodes_on(cluster, host).next().is_some();
         if cluster.report_age.is_none_or(|age| is_affected && age > REPORT_AGE_MAX) {
             Some(format!("cluster {} does not report", cluster.name))
@@ -55,8 +55,8 @@ pub(super) fn find_uncertainty(report: &Report, host: &str, order: NodeOrder) ->
         } else if let Some(node) = nodes_on(cluster, host).find(is_dying) {
             Some(format!("node {} is silent, but not declared dead yet", node.member.name))
         } else {
-            let reason = report.safety_of(&cluster.name).unreadable_unknown_because;
-            (!reason.is_empty() && has_dead_node(cluster, host)).then_some(reason)
+            let reason = &cluster.unreadable_unknown_because;
+            (!reason.is_empty() && has_dead_node(cluster, host)).then(|| reason.clone())
         }
     })
 }
@@ -83,14 +83,13 @@ pub(super) fn check_quorums(report: &Report, host: &str) -> Result<(), Failure> 
         let votes = human::count(quorum as u64, "vote");
         Err(needs_machines(report, host, &format!("the quorum of {group} is {votes}, and other machines have {left}")))
     };
-    let installation = &report.installation;
-    check("the supernodes", &Vec::from_iter(installation.names.members.iter().map(NodeInfo::of_supernode)))?;
-    installation.clusters.iter().try_for_each(|cluster| check(&format!("cluster {}", cluster.name), &cluster.nodes))
+    check("the supernodes", &Vec::from_iter(report.names.members.iter().map(NodeInfo::of_supernode)))?;
+    report.clusters.iter().try_for_each(|cluster| check(&format!("cluster {}", cluster.name), &cluster.nodes))
 }
 
 /// Checks that the nodes on other machines can take the replicas, the fragments of `codes`, and the key-value stores.
 pub(super) fn check_room(report: &Report, host: &str, codes: &[Code]) -> Result<(), Failure> {
-    for cluster in &report.installation.clusters {
+    for cluster in &report.clusters {
         if nodes_on(cluster, host).all(|node| node.state == NodeState::Drained) {
             continue;
         }
@@ -127,7 +126,7 @@ pub(super) fn check_data_is_elsewhere(report: &Report, host: &str) -> Result<(),
     };
     let accept =
         "bring it back; to accept the loss, retire each of its nodes with `dbfs node decommission --force NODE`";
-    for cluster in &report.installation.clusters {
+    for cluster in &report.clusters {
         if let Some(node) = nodes_on(cluster, host).find(|it| !matches!(it.state, NodeState::Drained | NodeState::Dead))
         {
             let reason = format!("node {} is {}", node.member.name, human::word(&node.state));
@@ -157,7 +156,7 @@ mod tests {
             installation.names.members[at].host = host.into();
             installation.clusters[0].nodes[at].member.host = host.into();
         }
-        installation.into()
+        installation
     }
 
     #[test]
@@ -172,7 +171,7 @@ mod tests {
         assert!(check_quorums(&report, "a").unwrap_err().message.contains("is 2 votes, and other machines have 1"));
         assert!(check_room(&report, "a", &[]).unwrap_err().message.contains("every chunk needs 2 nodes"));
         assert!(check_quorums(&report, "b").is_ok() && check_room(&report, "b", &[]).is_ok());
-        report.installation.clusters[0].nodes[2].load.used = ByteCount::mib(1);
+        report.clusters[0].nodes[2].load.used = ByteCount::mib(1);
         assert!(check_room(&report, "b", &[]).unwrap_err().message.contains("it holds 1 MiB"));
     }
 
@@ -181,13 +180,13 @@ mod tests {
         let order = NodeOrder::Decommission { accept_loss: true, revoke: false };
         let mut report = report("abc");
         assert!(check_data_is_elsewhere(&report, "a").unwrap_err().hint.contains("drain --host a"));
-        report.installation.clusters[0].nodes[0].state = NodeState::Suspect;
+        report.clusters[0].nodes[0].state = NodeState::Suspect;
         assert!(find_uncertainty(&report, "a", order).unwrap().contains("not declared dead"));
-        report.installation.clusters[0].nodes[0].state = NodeState::Dead;
+        report.clusters[0].nodes[0].state = NodeState::Dead;
         assert!(find_uncertainty(&report, "a", order).is_none() && check_data_is_elsewhere(&report, "a").is_ok());
-        report.safety.entry("alpha".into()).or_default().unreadable_unknown_because = "examining".into();
+        report.clusters[0].unreadable_unknown_because = "examining".into();
         assert_eq!(find_uncertainty(&report, "a", order).unwrap(), "examining");
-        report.installation.clusters[0].repair.unreadable_chunks = 1;
+        report.clusters[0].repair.unreadable_chunks = 1;
         assert!(check_data_is_elsewhere(&report, "a").unwrap_err().message.contains("last copy"));
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::health;
-use client::names::{ClusterState, DiskInfo, Installation, NodeInfo, NodeOrder, NodeState};
+use client::names::{ClusterState, DiskInfo, NodeInfo, NodeOrder, NodeState, Report};
 use common::ids::DiskId;
 use proto::SUPERNODES;
 use proto::error::ErrorCode;
@@ -33,10 +33,7 @@ pub(crate) struct NodeTarget {
 
 /// Returns the status once every cluster has reported, or after [`REPORT_WAIT_MAX`]. A new supernode leader does not
 /// know the names and states of a cluster's nodes until the cluster's next heartbeat.
-pub(crate) async fn wait_for_cluster_reports(
-    context: &Context,
-    connection: &Connection,
-) -> Result<Installation, Failure> {
+pub(crate) async fn wait_for_cluster_reports(context: &Context, connection: &Connection) -> Result<Report, Failure> {
     let clock = &context.seams.clock;
     let began = clock.now();
     loop {
@@ -50,7 +47,7 @@ pub(crate) async fn wait_for_cluster_reports(
 }
 
 /// The nodes of all clusters, then the supernodes.
-pub(super) fn all_nodes(installation: Installation) -> Vec<NodeTarget> {
+pub(super) fn all_nodes(installation: Report) -> Vec<NodeTarget> {
     let mut all = Vec::new();
     for cluster in installation.clusters {
         let cluster = Arc::new(cluster);
@@ -68,7 +65,7 @@ pub(super) fn all_nodes(installation: Installation) -> Vec<NodeTarget> {
 }
 
 /// The members of one group.
-pub(crate) fn members_of(installation: Installation, group: &str) -> Result<Vec<NodeTarget>, Failure> {
+pub(crate) fn members_of(installation: Report, group: &str) -> Result<Vec<NodeTarget>, Failure> {
     let mut members = all_nodes(installation);
     members.retain(|found| found.group == group);
     if members.is_empty() {

@@ -144,7 +144,7 @@ impl Screen {
     fn update(&mut self, update: Result<Report, Failure>, now: Instant) -> Result<(), Failure> {
         match update {
             Ok(report) => {
-                self.throughput = self.history.add(now, &report.installation);
+                self.throughput = self.history.add(now, &report);
                 self.report = Some(report);
                 self.failure = None;
                 self.since = now;
@@ -242,7 +242,7 @@ mod tests {
 
     use super::*;
     use crate::fixture::installation;
-    use client::names::{Installation, Load, NodeState};
+    use client::names::{Load, NodeState};
     use common::units::ByteCount;
 
     fn at(seconds: u64) -> Instant {
@@ -259,7 +259,7 @@ mod tests {
     }
 
     /// An installation with the load figures that administrators see.
-    fn installation_with_load() -> Installation {
+    fn installation_with_load() -> Report {
         let mut installation = installation();
         let cluster = &mut installation.clusters[0];
         let load = |cpu_permille| Load {
@@ -288,7 +288,7 @@ mod tests {
     #[test]
     fn small_terminal_shows_the_key_figures() {
         let mut screen = Screen::default();
-        screen.update(Ok(installation_with_load().into()), at(1)).unwrap();
+        screen.update(Ok(installation_with_load()), at(1)).unwrap();
         let mut more = installation_with_load();
         (more.size, more.files) = (ByteCount::mib(21), 13);
         screen.update(Ok(more.into()), at(3)).unwrap();
@@ -324,7 +324,7 @@ mod tests {
     #[test]
     fn nodes_are_sorted_and_scrolled() {
         let mut screen = Screen::default();
-        screen.update(Ok(installation_with_load().into()), at(1)).unwrap();
+        screen.update(Ok(installation_with_load()), at(1)).unwrap();
         let first = |text: &str| {
             let nodes = ["alpha-1 ", "alpha-2 ", "alpha-3 "];
             let (_, below) = text.split_once("NODE").unwrap();
@@ -357,13 +357,13 @@ mod tests {
         screen.update(Err(silent()), at(12)).unwrap();
         let text = render(&mut screen, (80, 24), at(12));
         assert!(text.starts_with("no answer for 12s, trying again: no server answers\n"), "{text}");
-        screen.update(Ok(installation().into()), at(13)).unwrap();
+        screen.update(Ok(installation()), at(13)).unwrap();
         screen.update(Err(silent()), at(25)).unwrap();
         let text = render(&mut screen, (80, 24), at(33));
         assert!(text.contains("healthy") && text.contains("no answer for 20s"), "{text}");
         // Only administrators see the load.
         assert!(text.contains("alpha-3 ") && !text.contains("CPU"), "{text}");
-        screen.update(Ok(installation().into()), at(34)).unwrap();
+        screen.update(Ok(installation()), at(34)).unwrap();
         assert!(!render(&mut screen, (80, 24), at(34)).contains("no answer"));
         assert!(screen.update(Err(Failure::of(ErrorCode::Denied, "no")), at(35)).is_err());
     }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::time::Duration;
 
-use client::names::Installation;
+use client::names::Report;
 use common::time::Instant;
 
 use crate::output::human;
@@ -33,7 +33,7 @@ pub(super) struct History(VecDeque<(Instant, u64, u64)>);
 
 impl History {
     /// Records a status. Returns the throughput since the oldest retained status, or `None` on the first call.
-    pub(super) fn add(&mut self, now: Instant, installation: &Installation) -> Option<Throughput> {
+    pub(super) fn add(&mut self, now: Instant, installation: &Report) -> Option<Throughput> {
         let (bytes, files) = (installation.size.get(), installation.files);
         self.0.push_back((now, bytes, files));
         while self.0.get(1).is_some_and(|(then, ..)| now.since(*then) >= WINDOW) {

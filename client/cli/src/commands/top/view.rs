@@ -1,7 +1,7 @@
 //! The content of `dbfs top`, as lines of coloured cells that are drawn on a terminal or printed as text. Performs no
 //! I/O.
 
-use client::names::{ClusterState, DiskInfo, Installation, Load, Member, NodeInfo, NodeState, Replication, Report};
+use client::names::{ClusterState, DiskInfo, Load, Member, NodeInfo, NodeState, Replication, Report};
 use common::units::ByteCount;
 use unicode_width::UnicodeWidthStr;
 
@@ -68,7 +68,7 @@ fn coloured(colour: Colour, text: impl Into<String>) -> Cell {
 /// One line with the health, the stored data and the current activity.
 pub(super) fn headline(report: &Report, throughput: Option<Throughput>) -> Line {
     let (health, _) = report.assess();
-    let mut text = format!("  {}", status::summarize_contents(&report.installation));
+    let mut text = format!("  {}", status::summarize_contents(report));
     if let Some(throughput) = throughput {
         text.push_str(&format!(", {throughput}"));
     }
@@ -78,18 +78,17 @@ pub(super) fn headline(report: &Report, throughput: Option<Throughput>) -> Line 
 /// Everything below the headline: problems, clusters, nodes and their disks. Problems are wrapped to `width`
 /// characters.
 pub(super) fn body(report: &Report, order: Order, width: usize) -> Vec<Line> {
-    let installation = &report.installation;
     let mut lines = Vec::new();
     for problem in report.assess().1 {
         let wrapped = wrap(&problem, width.saturating_sub(4));
         let marks = std::iter::once("  - ").chain(std::iter::repeat("    "));
         lines.extend(wrapped.into_iter().zip(marks).map(|(text, mark)| vec![plain(format!("{mark}{text}"))]));
     }
-    let sees_load = status::has_admin_details(installation);
+    let sees_load = status::has_admin_details(report);
     lines.push(Line::new());
-    lines.extend(table(cluster_table(installation, sees_load)));
+    lines.extend(table(cluster_table(report, sees_load)));
     lines.push(Line::new());
-    lines.extend(table(node_table(installation, order, sees_load)));
+    lines.extend(table(node_table(report, order, sees_load)));
     lines
 }
 
@@ -135,7 +134,7 @@ fn headings(first: &[&str], sees_load: bool, last: &[&str]) -> Line {
     [first, load, last].concat().into_iter().map(plain).collect()
 }
 
-fn cluster_table(installation: &Installation, sees_load: bool) -> Vec<Line> {
+fn cluster_table(installation: &Report, sees_load: bool) -> Vec<Line> {
     let last: &[&str] = if sees_load { &["UPLOADS", "MISSING", "QUEUE"] } else { &[] };
     let mut rows = vec![headings(&["CLUSTER", "LEADER"], sees_load, last)];
     let leader = |leader: &Option<String>| match leader {
@@ -196,7 +195,7 @@ fn utilization_cell(permille: u32) -> Cell {
     Cell { text: format!("{}%", permille / 10), colour }
 }
 
-fn node_table(installation: &Installation, order: Order, sees_load: bool) -> Vec<Line> {
+fn node_table(installation: &Report, order: Order, sees_load: bool) -> Vec<Line> {
     let last: &[&str] = if sees_load { &["FSYNC", "QUEUE", "PATH"] } else { &[] };
     let mut rows = vec![headings(&["NODE", "CLUSTER", "STATE", "ROLE"], sees_load, last)];
     let names = &installation.names;
