@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use crate::client::Client;
 use crate::error::Error;
+use crate::json;
 
 /// The damaged or missing copies of a cluster: those that await repair, and those repaired under its current leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -21,7 +22,7 @@ pub struct DamageReport {
 }
 
 /// A copy of a chunk that was found damaged or missing.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct DamagedCopy {
     /// The name of its node.
@@ -35,6 +36,7 @@ pub struct DamagedCopy {
     /// The progress of its repair.
     pub state: DamageState,
     /// The time since the cluster's current leader learned of the damage.
+    #[serde(rename = "age_millis", serialize_with = "json::millis")]
     pub age: Duration,
 }
 

@@ -14,6 +14,7 @@ use crate::context::Context;
 use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::output::human;
+use crate::output::json::WithExtra;
 use client::losses::{Reference, Selection};
 use client::names::{ClusterState, DamageReport, DamagedCopy, NodeState};
 
@@ -99,15 +100,8 @@ fn print_status(
 ) -> Result<(), Failure> {
     let (paused, age) = (cluster.scrub_paused, max_scrub_age(cluster));
     let copy = |copy: &DamagedCopy| {
-        json!({
-            "path": paths.get(&copy.version).map(|reference| &reference.path),
-            "version": copy.version.get(),
-            "chunk": copy.chunk,
-            "node": copy.node,
-            "disk": copy.disk,
-            "state": copy.state,
-            "age_millis": millis(copy.age),
-        })
+        let path = paths.get(&copy.version).map(|reference| &reference.path);
+        json!(WithExtra { extra: json!({ "path": path }), object: copy })
     };
     let copies: Option<Vec<Value>> = damage.map(|report| report.copies.iter().map(copy).collect());
     let scrub = json!({

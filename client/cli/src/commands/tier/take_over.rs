@@ -9,6 +9,7 @@ use serde_json::json;
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::human;
+use crate::output::json::WithExtra;
 
 pub(super) async fn run(
     context: &Context,
@@ -39,11 +40,8 @@ pub(super) async fn run(
             console.message("If the original installation still runs, it loses the files in these objects.");
         }
     }
-    let Takeover { objects, bytes, foreign_writes, unexamined_objects, .. } = found.clone().unwrap_or_default();
-    let json = json!({
-        "name": name, "was_read_only": found.is_some(), "objects": objects, "bytes": bytes,
-        "foreign_writes": foreign_writes, "unexamined_objects": unexamined_objects, "dry_run": dry_run,
-    });
+    let extra = json!({ "name": name, "was_read_only": found.is_some(), "dry_run": dry_run });
+    let json = json!(WithExtra { extra, object: found.clone().unwrap_or_default() });
     console.answer(&json, || match &found {
         None => format!("tier {name} is not read-only"),
         Some(found) if dry_run => format!("would take over tier {name}, and delete {}", deletions(found)),
