@@ -5,6 +5,7 @@ use std::time::Duration;
 use proto::backup::v1 as wire;
 use proto::kv::v1::ListStoresRequest;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::client::Client;
 use crate::error::Error;
@@ -14,30 +15,30 @@ use crate::routing::CallSpec;
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The state of backups and recoveries.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct BackupStatus {
-    /// Time since the latest backup; `None` if there is none.
+    /// Time since the latest backup; null if there is none.
     pub age_millis: Option<u64>,
-    /// Time between scheduled backups; `None` without a schedule.
+    /// Time between scheduled backups; null without a schedule.
     pub interval_millis: Option<u64>,
     /// Whether no backup has succeeded for twice the interval.
     pub overdue: bool,
-    /// The groups that were recovered or restored, and that reclaim no data until an administrator confirms the result.
+    /// The names of the groups that were recovered or restored, and that reclaim no data until `backup confirm`.
     pub unconfirmed: Vec<String>,
-    /// The id of the supernodes' current master key, if no complete backup was written with it.
+    /// The id of the supernodes' current master key if no complete backup has it; otherwise null.
     pub key_without_backup: Option<String>,
-    /// Why the latest scheduled backup could not be stored.
+    /// Why the latest scheduled backup could not be stored; otherwise null.
     pub problem: Option<String>,
 }
 
 /// A contradiction in the metadata of a Raft group, for example after a server was rolled back.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Divergence {
     /// `supernodes`, the name of a cluster, or `kv.STORE.SHARD`.
     pub group: String,
-    /// The server that differs from the majority, and has stopped serving the group. `None` if the finding concerns the
+    /// The server that differs from the majority, and has stopped serving the group. Null if the finding concerns the
     /// whole group.
     pub member: Option<String>,
     /// The evidence.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use proto::erasure::{Code, InvalidCode, v1 as wire};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::json;
 
@@ -55,7 +56,7 @@ impl FromStr for Erasure {
 }
 
 /// The state of erasure coding in one cluster. Sizes count each chunk once, unless stated otherwise.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct ErasureStatus {
     /// The cluster's name.
@@ -80,15 +81,17 @@ pub struct ErasureStatus {
     pub reverting_bytes: u64,
     /// The time until the last of the replaced replicas and fragments are dropped.
     #[serde(rename = "frees_in_millis", serialize_with = "json::millis")]
+    #[schema(value_type = u64)]
     pub frees_in: Duration,
-    /// Why conversion is on hold.
+    /// Why conversion is on hold, or null.
     pub held_because: Option<String>,
-    /// `None` if no chunk is coded, or the chunks are not counted yet.
+    /// The further failures that every coded chunk survives. Null if no chunk is coded, or the chunks are not counted
+    /// yet.
     pub tolerance: Option<Tolerance>,
 }
 
 /// How many more failures of each kind every coded chunk survives. Uploads also need a majority of the voters.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Tolerance {
     /// Failures of single nodes.

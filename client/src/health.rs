@@ -22,6 +22,7 @@ use std::time::Duration;
 use common::human;
 use proto::{no_key, no_space};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::model::REPORT_AGE_MAX;
 use crate::names::{ClusterState, DiskInfo, GroupState, Member, NodeInfo, NodeState, Repair, Replication, Report};
@@ -36,7 +37,7 @@ const DRAINING: &str = "it is draining";
 const DRAINED: &str = "drained: its machine may be switched off";
 
 /// The overall health.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Health {
     /// All guarantees hold.

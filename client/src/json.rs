@@ -1,7 +1,8 @@
 //! JSON serializers for typed fields: sizes as bytes, durations as milliseconds, other values as strings.
 //!
 //! The JSON form of a reply is a contract with scripts and REST clients. The doc comments of a type that derives
-//! `ToSchema` describe that form, and appear in `/openapi.json`.
+//! `ToSchema` describe that form, so they say null for `None` and have no links. They appear in `/openapi.json` and in
+//! `docs/reference/json.md`.
 
 use std::fmt::Display;
 use std::time::Duration;

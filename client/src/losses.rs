@@ -10,6 +10,7 @@ use common::units::ByteCount;
 use proto::loss::v1 as wire;
 use proto::loss::v1::list_references_request::Selection as WireSelection;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::client::Client;
 use crate::error::Error;
@@ -20,7 +21,7 @@ use crate::routing::{CallSpec, Router};
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The amount of lost content in the installation.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct LossStatus {
     /// The number of stored versions that no cluster or tier can deliver. Several files can share one, and a multipart
@@ -28,8 +29,9 @@ pub struct LossStatus {
     pub versions: u64,
     /// Their total size.
     #[serde(rename = "bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub size: ByteCount,
-    /// The clusters whose files are being checked. The counts may still grow.
+    /// The names of the clusters whose files are being checked. If there are any, the counts may still grow.
     pub checking: Vec<String>,
 }
 
@@ -72,27 +74,31 @@ pub enum ReferenceKind {
 }
 
 /// A name that refers to stored content.
-#[derive(Clone, PartialEq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Reference {
     /// The path; for the trash, the original one.
     pub path: String,
-    /// Where the version is.
+    /// `current`, `earlier`, `trash`, `upload` or `snapshot`.
+    #[schema(value_type = String)]
     pub kind: ReferenceKind,
     /// The version, or the id of the multipart upload.
+    #[schema(value_type = u64)]
     pub version: VersionId,
     /// The length of the version, or of the selected parts of the upload.
     #[serde(serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub size: ByteCount,
-    /// Whether the content is lost.
+    /// Whether the content is lost. False if it is only offline.
     pub lost: bool,
-    /// `None` if the content is readable, as far as the supernodes know.
+    /// `retired`, `missing`, `damaged` or `offline`. Null if the content is readable, as far as the supernodes know.
+    #[schema(value_type = Option<String>)]
     pub cause: Option<Cause>,
     /// A cluster that stores or stored the content.
     pub cluster: String,
     /// Whether object lock protects the version.
     pub locked: bool,
-    /// The S3 tier of its bucket.
+    /// The S3 tier of its bucket, or null.
     pub tier: Option<String>,
     /// The selected stored versions that it refers to.
     #[serde(skip)]

@@ -6,22 +6,23 @@
 use proto::names::v1 as names;
 use proto::replication::v1 as wire;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::client::Client;
 use crate::error::Error;
 
 /// The cluster graph and the read caches.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct OverlayStatus {
     /// The links, sorted by cluster name. Without links, all clusters are neighbours.
     pub links: Vec<ClusterLink>,
-    /// One entry per cluster that reports to the supernodes. Empty if the caller is not an administrator.
+    /// One entry per cluster that reports to the supernodes. Empty for non-administrators.
     pub caches: Vec<CacheUsage>,
 }
 
 /// An undirected link between two clusters.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct ClusterLink {
     /// The name that sorts first.
@@ -31,14 +32,14 @@ pub struct ClusterLink {
 }
 
 /// The total of the read caches on a cluster's live nodes.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct CacheUsage {
     /// The cluster's name.
     pub cluster: String,
-    /// The disk space in use.
+    /// The size of the read caches on its live nodes.
     pub used_bytes: u64,
-    /// The configured limit.
+    /// Their configured limit.
     pub capacity_bytes: u64,
 }
 

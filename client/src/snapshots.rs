@@ -33,16 +33,16 @@ const OUTAGE_MAX: Duration = Duration::from_secs(120);
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Snapshot {
-    /// Unique in its bucket.
+    /// The name, which is unique in its bucket.
     pub name: String,
     /// When it was taken.
     #[serde(rename = "created_millis")]
     #[schema(value_type = u64)]
     pub created: WallTime,
-    /// The user who took it; `None` if the schedule did.
+    /// The user who took it; null if the schedule did.
     #[schema(required)]
     pub user: Option<String>,
-    /// `hourly`, `daily`, `weekly` or `monthly`; `None` if a user took it.
+    /// `hourly`, `daily`, `weekly` or `monthly`; null if a user took it.
     #[schema(required)]
     pub period: Option<String>,
     /// The number of its files.
@@ -51,11 +51,11 @@ pub struct Snapshot {
     #[serde(rename = "bytes", serialize_with = "json::bytes")]
     #[schema(value_type = u64)]
     pub size: ByteCount,
-    /// The space that only this snapshot holds. Only [`Client::snapshots`] reports it.
+    /// The space that only this snapshot holds; 0 except in the list of snapshots.
     #[serde(rename = "exclusive_bytes", serialize_with = "json::bytes")]
     #[schema(value_type = u64)]
     pub exclusive: ByteCount,
-    /// Set while nobody can delete it.
+    /// The time before which nobody can delete it. Null if it is not locked.
     #[serde(rename = "locked_until_millis")]
     #[schema(value_type = Option<u64>, required)]
     pub locked_until: Option<WallTime>,
@@ -85,7 +85,7 @@ pub struct SnapshotRestore {
     pub from: String,
     /// The target.
     pub to: String,
-    /// The snapshot that was taken first.
+    /// The name of the snapshot that was taken first. It identifies the restore.
     pub undo_snapshot: String,
     /// Whether the restore has ended.
     pub finished: bool,
@@ -99,7 +99,7 @@ pub struct SnapshotRestore {
     pub deleted_files: u64,
     /// The number of files that were not brought back because their content is lost.
     pub lost_files: u64,
-    /// Why the restore cannot continue now.
+    /// Why the restore cannot continue now; otherwise null.
     #[schema(required)]
     pub waits_for: Option<String>,
 }
@@ -140,12 +140,12 @@ pub struct DiffPage {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Difference {
-    /// What happened to it.
+    /// `added`, `changed`, `moved` or `deleted`.
     #[schema(value_type = String)]
     pub kind: DifferenceKind,
     /// The absolute path, without the name of a snapshot.
     pub path: String,
-    /// The earlier path of a moved entry.
+    /// The earlier path of a moved entry; otherwise null.
     #[schema(required)]
     pub from_path: Option<String>,
     /// Whether it is a directory.

@@ -9,6 +9,7 @@ use proto::tier::v1 as wire;
 use proto::tier::v1::change::Change;
 pub use proto::tier::v1::{Location, S3Bucket};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::client::Client;
 use crate::error::Error;
@@ -69,22 +70,22 @@ impl From<wire::Policy> for TierPolicy {
 }
 
 /// The status of a tier. The figures are summed over the clusters that report to the supernodes.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct TierStatus {
     /// The tier's name.
     pub name: String,
     /// The URL of the objects: endpoint, bucket and prefix.
     pub url: String,
-    /// The URL of the objects in the replica bucket, if the tier has one.
+    /// The same for the replica bucket. Null without one.
     pub replica_url: Option<String>,
     /// Whether the tier is being removed, and its data is being copied back to the nodes.
     pub removing: bool,
-    /// Whether the tier waits for [`Client::take_over_tier`] after a restore or recovery.
+    /// Whether the tier waits for `tier take-over` after a restore or recovery.
     pub read_only: bool,
     /// How many DBFS buckets use the tier.
     pub buckets: u64,
-    /// The objects that hold chunks.
+    /// The number of objects that hold chunks, including unfinished objects.
     pub objects: u64,
     /// Their total size.
     pub bytes: u64,
@@ -102,11 +103,11 @@ pub struct TierStatus {
     pub archived_objects: u64,
     /// Whether all clusters report that they currently have nothing to upload, move or copy back to the nodes.
     pub settled: bool,
-    /// The current failures.
+    /// One sentence per current failure.
     pub problems: Vec<String>,
-    /// Conditions that need attention, although the tier works.
+    /// One sentence per condition that needs attention although the tier works.
     pub warnings: Vec<String>,
-    /// The result of the last [`Client::verify_tier`]; `None` until all clusters have finished it.
+    /// The result of the last verification. Null until all clusters have finished it.
     pub verification: Option<Verification>,
     /// The age of the oldest report that the figures are based on.
     #[serde(skip)]
@@ -114,7 +115,7 @@ pub struct TierStatus {
 }
 
 /// The result of verifying a tier's objects.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Verification {
     /// The number of objects that were expected.
@@ -126,14 +127,14 @@ pub struct Verification {
 }
 
 /// The consequences of taking over a tier.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Takeover {
     /// The objects that no file uses. They are deleted.
     pub objects: u64,
     /// Their total size.
     pub bytes: u64,
-    /// Examples of objects that another installation has written since the restore.
+    /// Examples of objects that another installation wrote after the restore, or during the check.
     pub foreign_writes: Vec<String>,
     /// The objects with data that the recovery has not examined. They may hold the only copies of later files.
     pub unexamined_objects: u64,

@@ -54,7 +54,7 @@ pub struct FileVersion {
     pub latest: bool,
     /// Whether this records a deletion. A delete marker has no content.
     pub delete_marker: bool,
-    /// The object lock retention period, which may have ended.
+    /// The object lock retention period, which may have ended. Null if there is none.
     #[schema(required)]
     pub retention: Option<Retention>,
     /// Whether a legal hold prevents the deletion of this version.
@@ -72,8 +72,8 @@ pub struct FileVersion {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Retention {
-    /// In compliance mode nobody can shorten the period. Otherwise a caller with the right `manage` can shorten it
-    /// through S3.
+    /// True in compliance mode, in which nobody can shorten the period. False in governance mode, in which a caller
+    /// with the right `manage` can shorten it through S3.
     pub compliance: bool,
     /// The end of the period.
     #[serde(rename = "until_millis")]

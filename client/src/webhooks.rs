@@ -11,6 +11,7 @@ use proto::webhooks::v1 as wire;
 use proto::webhooks::v1::change::Action;
 use proto::webhooks::{SECRET_PREFIX, arn};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::client::Client;
 use crate::error::Error;
@@ -56,7 +57,7 @@ impl std::fmt::Debug for NewWebhook {
 }
 
 /// The settings of a webhook without its secrets, and the state of its deliveries.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct WebhookStatus {
     /// The webhook's name.
@@ -73,15 +74,15 @@ pub struct WebhookStatus {
     pub batch_records: u32,
     /// How long the receiver may take for a request.
     pub timeout_millis: u32,
-    /// The buckets with rules or waiting events for this webhook.
+    /// The names of the buckets with rules or waiting events for this webhook.
     pub buckets: Vec<String>,
     /// The age of the oldest change that waits; 0 if there is none.
     pub lag_millis: u64,
-    /// Why deliveries fail.
+    /// Why deliveries fail, or null.
     pub problem: Option<String>,
-    /// The buckets whose feeds dropped changes before their delivery, since the last [`Client::resume_webhook`].
+    /// The names of the buckets whose feeds dropped changes before their delivery, since the last `webhook resume`.
     pub missed_buckets: Vec<String>,
-    /// Whether the webhook waits for [`Client::resume_webhook`] after a restore or recovery.
+    /// Whether the webhook waits for `webhook resume` after a restore or recovery.
     pub paused: bool,
 }
 

@@ -36,11 +36,11 @@ pub struct AuditFilter {
 pub struct AuditRecord {
     /// The position in the log.
     pub sequence: u64,
-    /// When a supernode received the request.
+    /// When a supernode received the request. In JSON, it has the format of RFC 3339, in UTC.
     #[serde(serialize_with = "serialize_time")]
     #[schema(value_type = String, format = DateTime)]
     pub time: WallTime,
-    /// The user who made the request.
+    /// The login name of the user who made the request.
     pub user: String,
     /// The access key with which the request was made.
     pub access_key_id: String,
@@ -50,9 +50,10 @@ pub struct AuditRecord {
     pub action: String,
     /// The affected path.
     pub path: String,
-    /// The new path of a move or restore, or `user:NAME`, `group:NAME`, `key:ID` or `cluster:NAME`.
+    /// The new path of a move or restore, or `user:NAME`, `group:NAME`, `key:ID`, `share:ID`, `cluster:NAME` or
+    /// `tier:NAME`.
     pub target: String,
-    /// Further parameters, for people to read.
+    /// Further parameters. The wording may change.
     pub detail: String,
     /// `ok` or `denied`.
     #[serde(rename = "outcome", serialize_with = "serialize_outcome")]

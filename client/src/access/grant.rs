@@ -75,7 +75,7 @@ pub struct Grant {
     #[serde(flatten)]
     #[schema(schema_with = grantee_schema)]
     pub grantee: Grantee,
-    /// At least one right.
+    /// At least one of `list`, `read`, `write`, `delete` and `manage`.
     #[serde(serialize_with = "json::rights")]
     #[schema(value_type = Vec<Right>)]
     pub rights: Rights,
@@ -112,7 +112,7 @@ pub struct Explanation {
     pub disabled: bool,
     /// The grants that the user holds, directly or through a group, and those to everyone, at or above the path.
     pub grants: Vec<Grant>,
-    /// The caller's access key, if it limits the rights.
+    /// The caller's access key, which limits the rights. Null without one.
     pub key: Option<AccessKey>,
 }
 

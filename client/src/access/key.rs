@@ -20,7 +20,8 @@ use crate::names::Login;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct AccessKey {
-    /// The public id, which also appears in the audit log.
+    /// The public id, which also appears in the audit log: `DBFS` and 16 hexadecimal digits, unless an administrator
+    /// chose it.
     #[serde(rename = "access_key_id")]
     pub id: String,
     /// A label; may be empty.
@@ -39,12 +40,12 @@ pub struct AccessKey {
     #[serde(rename = "created_millis")]
     #[schema(value_type = u64)]
     pub created: WallTime,
-    /// The remaining lifetime: zero if the key has expired, `None` if it never expires.
+    /// The remaining lifetime: 0 if the key has expired, and null if it never expires.
     #[serde(rename = "expires_in_millis", serialize_with = "json::millis")]
     #[schema(value_type = Option<u64>, required)]
     pub expires_in: Option<Duration>,
-    /// When the key last logged in; `None` if no login is recorded. A gateway logs in again after 5 minutes, and
-    /// other clients when their token expires.
+    /// When the key last logged in; null if no login is recorded. A gateway logs in again after 5 minutes, and other
+    /// clients when their token expires.
     #[serde(rename = "last_used_millis")]
     #[schema(value_type = Option<u64>, required)]
     pub last_used: Option<WallTime>,

@@ -24,7 +24,7 @@ const LIFETIME_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Share {
-    /// The public id, which the audit log shows as an access key id.
+    /// The public id, which the audit log shows as `access_key_id`.
     pub id: String,
     /// The creator. The link ends permanently when this user loses the rights that the link gives.
     pub user: String,
@@ -34,10 +34,10 @@ pub struct Share {
     pub directory: bool,
     /// Whether the link accepts uploads instead of allowing downloads.
     pub upload: bool,
-    /// `None` for no limit.
+    /// The download limit. Null if unlimited.
     #[schema(required)]
     pub max_downloads: Option<u64>,
-    /// The downloads counted so far.
+    /// The downloads that were counted against the limit.
     pub downloads: u64,
     /// The time of creation.
     #[serde(rename = "created_millis")]

@@ -3,11 +3,12 @@
 use common::units::ByteCount;
 use proto::names::v1 as wire;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::json;
 
 /// Totals of the whole installation.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct AccessStatus {
     /// The number of buckets.
@@ -20,9 +21,11 @@ pub struct AccessStatus {
     pub access_keys: u64,
     /// The size of the audit log.
     #[serde(serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub audit_bytes: ByteCount,
     /// The size limit of the audit log.
     #[serde(serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub audit_bytes_max: ByteCount,
 }
 

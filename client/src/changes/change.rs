@@ -8,20 +8,22 @@ use common::time::WallTime;
 use common::units::ByteCount;
 use proto::changes::v1 as wire;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::cursor::Cursor;
 use crate::error::Error;
 use crate::json;
 
 /// The change of one file or directory. The texts come from other users, so escape them before displaying them.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Change {
-    /// The effect on the listing.
+    /// `created`, `modified`, `moved`, `deleted`, `attributes`, `version_deleted` or `rescan`.
+    #[schema(value_type = String)]
     pub kind: ChangeKind,
     /// The full path.
     pub path: String,
-    /// The S3 key; `None` for a directory. Listings by path omit an empty object whose key ends in a slash.
+    /// The S3 key; null for a directory. Listings by path omit an empty object whose key ends in a slash.
     pub key: Option<String>,
     /// The earlier path of a moved file.
     pub from_path: Option<String>,
@@ -29,27 +31,34 @@ pub struct Change {
     pub from_key: Option<String>,
     /// Whether the entry is a directory.
     pub directory: bool,
-    /// `None` for an ordinary write or deletion.
+    /// `form` (S3 POST), `copy`, `multipart`, `edit` (append or write in place), `restore`, `reveal` (an earlier
+    /// version became current), `lifecycle`, `tags_set`, `tags_deleted`, `retention` or `legal_hold`. Null for other
+    /// changes.
+    #[schema(value_type = Option<String>)]
     pub cause: Option<Cause>,
     /// The version that was written, moved, changed or removed, or the delete marker.
+    #[schema(value_type = Option<u64>)]
     pub version: Option<VersionId>,
-    /// The id that S3 shows for `version`; `None` if the bucket has never had versioning.
+    /// The id that S3 shows for `version`; null if the bucket has never had versioning.
     pub version_id: Option<String>,
     /// Whether `version` is a delete marker.
     pub delete_marker: bool,
-    /// The length of the content; `None` for directories and deletions.
+    /// The length of the content; null for directories and deletions.
     #[serde(serialize_with = "json::bytes")]
+    #[schema(value_type = Option<u64>)]
     pub size: Option<ByteCount>,
-    /// The S3 ETag without quotes; `None` for directories and deletions.
+    /// The S3 ETag without quotes; null for directories and deletions.
     pub etag: Option<String>,
     /// The media type, if the writer gave one.
     pub content_type: Option<String>,
     /// The time of the change, by the wall clock of a supernode.
     #[serde(rename = "time_millis")]
+    #[schema(value_type = u64)]
     pub time: WallTime,
     /// The user who made the change, if any.
     pub user: Option<String>,
-    /// Continues after this change.
+    /// The cursor (`--cursor`) that continues after this change.
+    #[schema(value_type = String)]
     pub cursor: Cursor,
 }
 

@@ -8,6 +8,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use proto::error::ErrorCode;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::manifest::{self, PAGE_CHUNKS_MAX, Version};
 use super::outdated;
@@ -16,27 +17,29 @@ use crate::json;
 use crate::routing::{Cluster, Router};
 
 /// The copies that a read of a file would use.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Location {
-    /// The file.
+    /// The path of the file.
     #[serde(serialize_with = "json::text")]
+    #[schema(value_type = String)]
     pub path: RemotePath,
     /// The version that would be read.
+    #[schema(value_type = u64)]
     pub version: VersionId,
-    /// The client's home cluster; `None` if the client first connected to a supernode.
+    /// The client's home cluster. Null if it has none, because it first connected to a supernode.
     pub home: Option<String>,
     /// Nearest first. A partly cached file has several sources. A file that the supernodes store has none.
     pub sources: Vec<Source>,
 }
 
 /// A cluster from which chunks would be read.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Source {
     /// The cluster's name.
     pub cluster: String,
-    /// This cluster's distance from the home cluster. `None` if the client would read from this cluster directly. That
+    /// This cluster's distance from the home cluster. Null if the client would read from this cluster directly. That
     /// happens if the client has no home cluster, or if the home cluster finds no copy.
     pub hops: Option<u32>,
     /// Whether the chunks are in the cluster's read cache, rather than stored there.

@@ -25,17 +25,17 @@ pub struct Placement {
     /// The path, version, size and digest of the file.
     #[serde(flatten)]
     pub entry: Entry,
-    /// The cluster's id; `None` if the supernodes store the file inline, without chunks.
+    /// The cluster's id; null if the supernodes store the file inline, without chunks.
     #[schema(value_type = Option<String>, required)]
     pub cluster_id: Option<ClusterId>,
-    /// The cluster's name.
+    /// The name of the first of the file's clusters that answered. Null for an inline file.
     #[schema(required)]
     pub cluster: Option<String>,
-    /// The length of every chunk but the last; 0 without chunks.
+    /// The size of every chunk except the last; 0 without chunks.
     #[serde(rename = "chunk_bytes", serialize_with = "json::bytes")]
     #[schema(value_type = u64)]
     pub chunk_size: ByteCount,
-    /// The chunks in order. If the file [has patches](Entry::has_patches), they hold the content below those.
+    /// The chunks in file order; empty for an inline file. If the file has patches, they hold the content below those.
     pub chunks: Vec<PlacedChunk>,
 }
 
@@ -57,15 +57,17 @@ pub struct PlacedChunk {
     #[serde(serialize_with = "json::text")]
     #[schema(value_type = String)]
     pub attempt: AttemptId,
-    /// How many copies the chunk should have; 0 if it was moved to a tier or is erasure-coded.
+    /// The target number of replicas; 0 if the chunk is coded, or was moved to an S3 tier, which `copies` does not
+    /// list.
     pub copies_wanted: u32,
-    /// All copies of the chunk.
+    /// The replicas.
     pub copies: Vec<PlacedCopy>,
-    /// The erasure code; `None` if the chunk is not coded.
+    /// The erasure code, such as `4+2`. Null unless the chunk is coded.
     #[serde(serialize_with = "json::optional_text")]
     #[schema(value_type = Option<String>, required)]
     pub erasure: Option<Code>,
-    /// By number. A lost fragment is not listed, and one that is being moved may be listed twice.
+    /// The fragments of a coded chunk, by number. A lost fragment is not listed, and one that is being moved may be
+    /// listed twice.
     pub fragments: Vec<PlacedFragment>,
 }
 
@@ -73,7 +75,7 @@ pub struct PlacedChunk {
 #[derive(Clone, PartialEq, Debug, Serialize, ToSchema)]
 #[schema(as = Replica)]
 pub struct PlacedCopy {
-    /// The node that holds the copy.
+    /// The id of the node that holds the copy.
     #[schema(value_type = u64)]
     pub node: NodeId,
     /// The node's name.
@@ -82,10 +84,10 @@ pub struct PlacedCopy {
     pub host: String,
     /// The node's failure domain.
     pub zone: String,
-    /// The copy's state.
+    /// `stored`, `suspect`, `leaving` or `unknown`.
     #[schema(value_type = String)]
     pub state: ReplicaState,
-    /// The state of the node, as its cluster sees it.
+    /// The state of the node, as its cluster sees it, for example `live`, `suspect` or `dead`.
     #[schema(value_type = String)]
     pub node_state: NodeState,
 }
@@ -95,7 +97,7 @@ pub struct PlacedCopy {
 #[schema(as = Fragment)]
 #[non_exhaustive]
 pub struct PlacedFragment {
-    /// From 0. The data fragments come first.
+    /// The position in the code, from 0. The data fragments come first.
     pub number: u32,
     /// The location and the state.
     #[serde(flatten)]

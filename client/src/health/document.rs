@@ -2,17 +2,19 @@
 
 use serde::Serialize;
 use serde_json::{Value, json};
+use utoipa::ToSchema;
 
 use super::{Health, MayFail};
 use crate::names::Report;
 
 /// The status of the installation, with the health that follows from it.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct StatusDocument {
     /// `healthy`, `degraded` or `unavailable`.
     health: Health,
     /// The largest single failure that the installation survives now: `nothing`, `process`, `disk`, `machine` or
     /// `zone`.
+    #[schema(value_type = String)]
     may_fail: MayFail,
     /// The same in words, with the reason and advice. The wording may change.
     may_fail_text: String,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use proto::kv::v1 as wire;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::admin::READY_POLL;
 use super::{StoreInfo, StoreState};
@@ -15,20 +16,23 @@ use crate::json;
 const REPORT_WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// A dropped store that can be restored.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct DroppedStore {
-    /// Distinguishes the dropped stores that had the same name.
+    /// The id (`--id`) that distinguishes the dropped stores that had the same name.
     #[serde(serialize_with = "json::hexadecimal")]
+    #[schema(value_type = String)]
     pub id: u64,
     /// Its owner is empty if that user was removed.
     #[serde(flatten)]
     pub store: StoreInfo,
     /// The time since the drop.
     #[serde(rename = "dropped_ago_millis", serialize_with = "json::millis")]
+    #[schema(value_type = u64)]
     pub dropped_ago: Duration,
-    /// The time until the store is deleted permanently. `None` while a recovery is unconfirmed.
+    /// The time until the store is deleted permanently. Null while a recovery is unconfirmed.
     #[serde(rename = "due_in_millis", serialize_with = "json::millis")]
+    #[schema(value_type = Option<u64>)]
     pub due_in: Option<Duration>,
 }
 

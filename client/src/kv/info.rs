@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::json;
 
 /// A store, as of the latest report of its cluster. The usage is 0 for callers without the list right.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct StoreInfo {
     /// The name, which is also the path `/NAME` of its grants and access keys.
@@ -25,8 +25,9 @@ pub struct StoreInfo {
     pub cluster: String,
     /// The number of replicas that each shard should have.
     pub replicas: u32,
-    /// The limit for the size of all keys and values.
+    /// The limit for the size of all keys and values. Null if unlimited.
     #[serde(rename = "quota_bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = Option<u64>, required)]
     pub quota: Option<ByteCount>,
     /// The number of keys, including expired keys that are not removed yet.
     pub keys: u64,
@@ -34,7 +35,8 @@ pub struct StoreInfo {
     pub bytes: u64,
     /// False if some shard has not been counted recently. `keys` and `bytes` then mean nothing.
     pub usage_known: bool,
-    /// The state of the worst shard.
+    /// `starting`, `healthy`, `degraded` (a shard lacks a replica), `unavailable` (a shard has no leader), `lost` (a
+    /// shard is lost), `unregistered` (only its cluster knows the store) or `unknown` (no recent report).
     pub state: StoreState,
     /// The addresses (`host:port`) at which live nodes serve the Redis protocol.
     pub resp: Vec<String>,
@@ -42,32 +44,36 @@ pub struct StoreInfo {
     pub resp_tls: bool,
     /// How long a drop of this store could be undone.
     #[serde(rename = "undo_window_millis", serialize_with = "json::millis")]
+    #[schema(value_type = u64)]
     pub undo_window: Duration,
     /// All shards, in order of index.
     pub shards: Vec<ShardInfo>,
 }
 
 /// One Raft group of a store.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct ShardInfo {
     /// The position in the store, from 0.
     pub index: u32,
-    /// The name of the node that leads the shard.
+    /// The name of the node that leads the shard. Null if there is no leader.
+    #[schema(required)]
     pub leader: Option<String>,
-    /// As [`StoreInfo::keys`].
+    /// The number of keys.
     pub keys: u64,
-    /// As [`StoreInfo::bytes`].
+    /// The size of the keys and values.
     pub bytes: u64,
-    /// As [`StoreInfo::usage_known`].
+    /// As for the store.
     pub usage_known: bool,
     /// Whether too few replicas have data for the shard to elect a leader again.
     pub lost: bool,
-    /// If the shard is lost: the node of the most advanced replica, from which the shard can be rebuilt.
+    /// The node with the most advanced replica of a lost shard, from which `kv rebuild` rebuilds it. Null if there is
+    /// none.
+    #[schema(required)]
     pub survivor: Option<String>,
     /// If the shard is lost: the nodes whose replicas do not run, and may be ahead of the survivor.
     pub unchecked: Vec<String>,
-    /// Empty if the state of the store is unknown.
+    /// Its replicas. Empty if the state of the store is `unknown`.
     pub replicas: Vec<ReplicaInfo>,
 }
 
@@ -78,7 +84,7 @@ pub struct ShardInfo {
 pub struct ReplicaInfo {
     /// The name of the node.
     pub node: String,
-    /// The replica's role in the Raft group.
+    /// `leader`, `follower`, `joining` or `down`.
     pub state: ReplicaState,
     /// Whether another replica is replacing this one.
     pub leaving: bool,
@@ -125,22 +131,22 @@ pub enum StoreState {
 }
 
 /// A store in the status of the installation.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct StoreSummary {
-    /// As [`StoreInfo::name`].
+    /// The name of the store.
     pub name: String,
-    /// As [`StoreInfo::cluster`].
+    /// The cluster whose nodes hold the store.
     pub cluster: String,
-    /// As [`StoreInfo::state`].
+    /// As in `kv info`. It also affects `health`.
     pub state: StoreState,
-    /// As [`StoreInfo::keys`].
+    /// The number of keys.
     pub keys: u64,
-    /// As [`StoreInfo::bytes`].
+    /// The size of the keys and values.
     pub bytes: u64,
-    /// As [`StoreInfo::usage_known`].
+    /// As in `kv info`.
     pub usage_known: bool,
-    /// As [`StoreInfo::replicas`].
+    /// The number of replicas that each shard should have.
     pub replicas: u32,
     /// The number of shards.
     pub shards: u64,

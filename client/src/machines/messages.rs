@@ -6,6 +6,7 @@ use std::time::Duration;
 use proto::machines::v1 as wire;
 use proto::names::v1::{MachineProcess, MachineStatus, ServerKind};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::token::JoinToken;
 
@@ -64,14 +65,15 @@ pub struct Invitation {
 }
 
 /// An invitation that no machine has used yet.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct OpenInvitation {
-    /// The result of [`JoinToken::id`].
+    /// The id of its token.
     pub id: String,
     /// The roles that it grants.
+    #[schema(value_type = Vec<String>)]
     pub roles: Vec<ServerRole>,
-    /// The cluster of the machine's nodes.
+    /// The cluster for the machine's disks.
     pub cluster: String,
     /// How long it remains valid.
     pub expires_in_millis: u64,
@@ -151,11 +153,12 @@ pub struct Peer {
 }
 
 /// A server process that a machine is meant to run.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, ToSchema)]
 pub struct ProcessInfo {
     /// The name of the process.
     pub name: String,
-    /// Its role.
+    /// `supernode`, `chunkserver` or `gateway`.
+    #[schema(value_type = String)]
     pub role: ServerRole,
     /// Its disk or the data directory. Only administrators see it.
     pub location: String,
@@ -207,15 +210,16 @@ pub struct CheckedIn {
 }
 
 /// A machine, as of its last report.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, ToSchema)]
 pub struct Machine {
-    /// The `host` of its members.
+    /// Its name, which is the `host` of its servers.
     pub name: String,
     /// The host name or IP address at which the other machines reach it.
     pub address: String,
     /// The roles that its invitation has granted.
+    #[schema(value_type = Vec<String>)]
     pub roles: Vec<ServerRole>,
-    /// Its processes.
+    /// The servers that it is meant to run.
     pub processes: Vec<ProcessInfo>,
 }
 

@@ -8,6 +8,7 @@ use common::ids::{ClusterId, DiskId, NodeId, VersionId};
 use common::units::ByteCount;
 use proto::names::v1 as wire;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::repair_step::RepairStep;
 use crate::error::Error;
@@ -17,15 +18,15 @@ use crate::json;
 pub(crate) const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// A Raft group.
-#[derive(Clone, PartialEq, Debug, Default, Serialize)]
+#[derive(Clone, PartialEq, Debug, Default, Serialize, ToSchema)]
 pub struct GroupState {
     /// `names`, or the name of the cluster.
     pub name: String,
-    /// The term of its leader.
+    /// The Raft term of its leader.
     pub term: u64,
-    /// The leader's name; `None` while there is no leader.
+    /// The leader's name; null while there is no leader.
     pub leader: Option<String>,
-    /// The leader's control address.
+    /// The leader's control address. Null while there is no leader.
     pub leader_control: Option<String>,
     /// Its members.
     pub members: Vec<Member>,
@@ -35,9 +36,10 @@ pub struct GroupState {
 }
 
 /// A member of a Raft group.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 pub struct Member {
-    /// The member's id in the group.
+    /// Its node id in the group.
+    #[schema(value_type = u64)]
     pub node: NodeId,
     /// The member's name.
     pub name: String,
@@ -51,14 +53,18 @@ pub struct Member {
     pub zone: String,
     /// Whether the member is a voter.
     pub voter: bool,
-    /// How far the member has replicated the log, as the group's leader sees it.
+    /// How far the member has replicated the log, as the group's leader sees it: `up_to_date`, `catching_up`, `silent`,
+    /// `set_aside` or `unknown`.
+    #[schema(value_type = String)]
     pub replication: Replication,
-    /// The time since the member last answered the leader; `None` if there is no leader.
+    /// The time since the member last answered the leader; null if there is no leader.
     #[serde(rename = "silent_millis", serialize_with = "json::millis")]
+    #[schema(value_type = Option<u64>)]
     pub silent_for: Option<Duration>,
-    /// The number of log entries that the member lacks; `None` if unknown.
+    /// The number of log entries that the member lacks; null if unknown.
     pub lag_entries: Option<u64>,
-    /// The voting policy that an administrator has set for the member.
+    /// `automatic`, `preferred`, `excluded` or `retired`, as set by an administrator.
+    #[schema(value_type = String)]
     pub vote_policy: VotePolicy,
     /// For a supernode that is giving up its vote: why its machine must not be switched off yet.
     #[serde(skip)]
@@ -107,19 +113,20 @@ pub enum Replication {
 }
 
 /// The status of a cluster, from its last report.
-#[derive(Clone, PartialEq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Debug, Serialize, ToSchema)]
 pub struct ClusterState {
     /// The cluster's id.
+    #[schema(value_type = String)]
     pub id: ClusterId,
     /// The cluster's name.
     pub name: String,
-    /// The site of the cluster.
+    /// The configured location of the cluster.
     pub site: String,
-    /// The term of its leader.
+    /// The Raft term of its leader.
     pub term: u64,
-    /// The leader's name; `None` while there is no leader.
+    /// The leader's name; null while there is no leader.
     pub leader: Option<String>,
-    /// The leader's control address.
+    /// The leader's control address. Null while there is no leader.
     pub leader_control: Option<String>,
     /// All nodes of the cluster, by name.
     pub nodes: Vec<NodeInfo>,
@@ -127,21 +134,23 @@ pub struct ClusterState {
     pub load: Load,
     /// The durability of new uploads.
     pub durability: Durability,
-    /// The age of this report; `None` if the supernode that answered has not received one yet.
+    /// The age of this report; null if the supernode that answered has not received one yet.
     #[serde(rename = "report_age_millis", serialize_with = "json::millis")]
+    #[schema(value_type = Option<u64>)]
     pub report_age: Option<Duration>,
     /// The number of chunks.
     pub chunks: u64,
     /// The number of chunks with fewer copies than required.
     pub under_replicated_chunks: u64,
     /// The number of chunks whose copies are spread over fewer zones or hosts than the cluster's nodes would allow.
-    /// `None` if the chunks have not been counted yet.
+    /// Null if the chunks have not been counted yet.
     pub misplaced_chunks: Option<u64>,
-    /// Why there may be more unreadable chunks than reported; empty if their number is known.
+    /// Why the counts are uncertain, or empty. If set, `repair.unreadable_chunks` may be too low, and
+    /// `under_replicated_chunks` is an estimate.
     pub unreadable_unknown_because: String,
-    /// The progress of repair.
+    /// The progress of repair. All 0 for non-administrators.
     pub repair: Repair,
-    /// How evenly its disks are filled.
+    /// How evenly its disks are filled. All 0 for non-administrators.
     pub balance: Evenness,
     /// Whether an administrator has paused scrubbing, the periodic verification of the disks.
     pub scrub_paused: bool,
@@ -157,17 +166,19 @@ pub struct ClusterState {
 }
 
 /// A cluster's progress in restoring missing copies of chunks. All zero for users who are not administrators.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, ToSchema)]
 pub struct Repair {
     /// The number of chunks with a single copy, or none.
     pub at_risk_chunks: u64,
     /// The bytes that remain to be copied.
     #[serde(rename = "left_bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub left: ByteCount,
     /// The number of copies that are being made.
     pub copying: u64,
     /// The recent copy rate, in bytes per second.
     #[serde(rename = "bytes_per_second", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub rate: ByteCount,
     /// Why repair is on hold; empty if it is not.
     pub held_because: String,
@@ -188,7 +199,7 @@ pub struct Repair {
 }
 
 /// How evenly the disks of a cluster are filled. All zero for users who are not administrators.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, ToSchema)]
 pub struct Evenness {
     /// Whether rebalancing is paused.
     pub paused: bool,
@@ -198,13 +209,14 @@ pub struct Evenness {
     pub emptiest_permille: u32,
     /// An estimate of the bytes that must move to balance all disks.
     #[serde(rename = "uneven_bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub uneven: ByteCount,
     /// The next moves, including those that wait because rebalancing is paused.
     pub moves: Vec<DiskMoves>,
 }
 
 /// Copies that move from one disk to another.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 pub struct DiskMoves {
     /// The source node.
     pub from_node: String,
@@ -218,25 +230,28 @@ pub struct DiskMoves {
     pub chunks: u64,
     /// The total size of these chunks.
     #[serde(rename = "bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub size: ByteCount,
 }
 
 /// The status of a node.
-#[derive(Clone, PartialEq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Debug, Serialize, ToSchema)]
 pub struct NodeInfo {
     /// The node as a member of its cluster's group.
     #[serde(flatten)]
     pub member: Member,
-    /// The state of the node, as its cluster sees it.
+    /// `joining`, `live`, `suspect`, `dead`, `draining` or `drained`, as its cluster sees it.
+    #[schema(value_type = String)]
     pub state: NodeState,
-    /// The time since the last heartbeat; `None` if the leader has not received one yet.
+    /// The time since the last heartbeat; null if the leader has not received one yet.
     #[serde(rename = "heartbeat_age_millis", serialize_with = "json::millis")]
+    #[schema(value_type = Option<u64>)]
     pub heartbeat_age: Option<Duration>,
     /// The load of the node.
     pub load: Load,
     /// The disks of the node, from its last heartbeat.
     pub disks: Vec<DiskInfo>,
-    /// The number of copies that the cluster wants on the node.
+    /// The number of copies that the cluster wants on the node; 0 for non-administrators.
     pub copies: u64,
     /// Why the machine of a draining node must not be switched off yet. Empty for other nodes.
     pub needed_because: String,
@@ -267,18 +282,21 @@ impl NodeInfo {
 }
 
 /// The status of a disk.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 pub struct DiskInfo {
     /// The data directory on the node.
     pub path: String,
     /// The total space.
     #[serde(rename = "capacity_bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub capacity: ByteCount,
     /// The space that the chunk store uses.
     #[serde(rename = "used_bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub used: ByteCount,
     /// The space that is available for new chunks.
     #[serde(rename = "free_bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub free: ByteCount,
     /// Why the disk refuses writes; empty if it accepts them.
     pub refuses_because: String,
@@ -294,8 +312,9 @@ pub struct DiskInfo {
     pub write_micros: u64,
     /// The moving average of fsync latency, in microseconds.
     pub sync_micros: u64,
-    /// The longest time that any block has gone unverified; `None` if the node has not begun to scrub the disk.
+    /// The longest time that any block has gone unverified; null if the node has not begun to scrub the disk.
     #[serde(rename = "unverified_millis", serialize_with = "json::millis")]
+    #[schema(value_type = Option<u64>)]
     pub unverified_for: Option<Duration>,
     /// The disk's id; `None` if the node cannot identify the disk.
     #[serde(skip)]
@@ -325,7 +344,7 @@ pub enum NodeState {
 }
 
 /// The load of a node or a cluster.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, ToSchema)]
 pub struct Load {
     /// CPU usage in thousandths.
     pub cpu_permille: u32,
@@ -333,26 +352,30 @@ pub struct Load {
     pub memory_permille: u32,
     /// The total disk space.
     #[serde(rename = "capacity_bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub capacity: ByteCount,
     /// The used disk space.
     #[serde(rename = "used_bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub used: ByteCount,
     /// The disk space that is available for new data.
     #[serde(rename = "free_bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub free: ByteCount,
     /// Bytes of writes in flight.
     #[serde(rename = "in_flight_bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub in_flight: ByteCount,
     /// The number of lookups, puts and gets waiting for admission.
     pub requests_queued: u64,
 }
 
 /// The durability of stored data.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, ToSchema)]
 pub struct Durability {
     /// The number of copies of every chunk, on different nodes.
     pub copies: u32,
-    /// Whether the configuration allows less than the promised durability (P1).
+    /// Whether the operator has allowed less than the promised durability.
     pub reduced: bool,
     /// The number of different hosts with copies.
     pub hosts: u32,

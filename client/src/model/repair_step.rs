@@ -3,11 +3,12 @@
 use common::units::ByteCount;
 use proto::names::v1 as wire;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::json;
 
 /// A group of chunks that need new copies and are equally urgent.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, ToSchema)]
 pub struct RepairStep {
     /// The readable copies of each chunk, including those on draining disks.
     pub copies: u32,
@@ -17,6 +18,7 @@ pub struct RepairStep {
     pub chunks: u64,
     /// The size of all copies that are to be made.
     #[serde(rename = "bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub size: ByteCount,
     /// Whether the chunks cannot currently be copied, because no copy is readable or no node can hold another copy.
     pub blocked: bool,

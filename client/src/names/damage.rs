@@ -6,6 +6,7 @@ use std::time::Duration;
 use common::ids::VersionId;
 use proto::names::v1 as wire;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::client::Client;
 use crate::error::Error;
@@ -22,7 +23,7 @@ pub struct DamageReport {
 }
 
 /// A copy of a chunk that was found damaged or missing.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct DamagedCopy {
     /// The name of its node.
@@ -30,13 +31,16 @@ pub struct DamagedCopy {
     /// The directory of its disk; empty if the node does not report the disk.
     pub disk: String,
     /// The version that the chunk belongs to.
+    #[schema(value_type = u64)]
     pub version: VersionId,
     /// The index of the chunk in the version.
     pub chunk: u32,
-    /// The progress of its repair.
+    /// `waiting` for repair, `repaired`, or `unreadable` if a block is damaged in every replica.
+    #[schema(value_type = String)]
     pub state: DamageState,
     /// The time since the cluster's current leader learned of the damage.
     #[serde(rename = "age_millis", serialize_with = "json::millis")]
+    #[schema(value_type = u64)]
     pub age: Duration,
 }
 

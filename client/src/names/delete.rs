@@ -10,6 +10,7 @@ use proto::ITEMS_PER_REQUEST_MAX;
 use proto::error::ErrorCode;
 use proto::names::v1 as wire;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::{ListOptions, Pages};
 use crate::client::Client;
@@ -32,17 +33,19 @@ pub struct DeleteOptions {
 }
 
 /// The result of a deletion.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Deleted {
     /// The number of deleted files.
     pub files: u64,
     /// The total size of the deleted files.
     #[serde(rename = "bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub size: ByteCount,
-    /// After a permanent deletion: a snapshot that still has the file, the directory or a file in it. `None` if the
+    /// After a permanent deletion, a snapshot that still has the file, the directory or a file in it. Absent if the
     /// caller may not list snapshots.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String)]
     pub snapshot: Option<String>,
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use proto::gateway::v1 as wire;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::client::Client;
 use crate::error::Error;
@@ -11,19 +12,21 @@ use crate::json;
 use crate::routing::CallSpec;
 
 /// A gateway, as of its last heartbeat. The load figures are 0 for users who are not administrators.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct GatewayStatus {
     /// The name from its configuration.
     pub name: String,
     /// Where users reach it, without a trailing slash.
     pub url: String,
-    /// Its S3 endpoint, without a trailing slash; `None` if it does not serve S3.
+    /// Its S3 endpoint, without a trailing slash; null if it does not serve S3.
     pub s3_url: Option<String>,
-    /// Whether it sends heartbeats.
+    /// `live`, or `silent` after 5 s without a heartbeat, which makes `health` `degraded`.
+    #[schema(value_type = String)]
     pub state: GatewayState,
-    /// The time since its last heartbeat.
+    /// The time since its last heartbeat. After 10 minutes, the gateway is removed.
     #[serde(rename = "heartbeat_age_millis", serialize_with = "json::millis")]
+    #[schema(value_type = u64)]
     pub heartbeat_age: Duration,
     /// CPU use, from 0 to 1000.
     pub cpu_permille: u32,

@@ -46,7 +46,7 @@ pub struct TrashItem {
     #[serde(rename = "due_in_millis", serialize_with = "json::millis")]
     #[schema(value_type = u64)]
     pub due_in: Duration,
-    /// For a part, the original path of the deleted directory.
+    /// The original path of the deleted directory that contains this entry. `id` then identifies that directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String)]
     pub inside: Option<String>,

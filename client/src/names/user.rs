@@ -34,11 +34,11 @@ pub struct User {
     pub id: UserId,
     /// The login name, and the name of the bucket that is created with the user.
     pub name: String,
-    /// The user's permissions.
+    /// `user` or `admin`.
     pub role: Role,
     /// Whether the user may log in.
     pub enabled: bool,
-    /// The storage quota; `None` for no limit.
+    /// The storage quota. Null if unlimited.
     #[serde(rename = "quota_bytes", serialize_with = "json::bytes")]
     #[schema(value_type = Option<u64>, required)]
     pub quota: Option<ByteCount>,

@@ -7,12 +7,13 @@ use common::units::ByteCount;
 use proto::names::v1 as names;
 use proto::replication::v1 as wire;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::json;
 
 /// The state of replication in the installation. File counts include the trash, and uploads that await synchronous
 /// replication.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct ReplicationStatus {
     /// The number of buckets that keep their files in more than one cluster.
@@ -21,9 +22,11 @@ pub struct ReplicationStatus {
     pub files_behind: u64,
     /// The total size of these files.
     #[serde(serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub bytes_behind: ByteCount,
-    /// How long the oldest of these files has waited.
+    /// How long the oldest of these files has waited. Null if no file is behind.
     #[serde(rename = "oldest_age_millis", serialize_with = "json::millis")]
+    #[schema(value_type = Option<u64>)]
     pub oldest_age: Option<Duration>,
     /// The number of files that were stored only in retired clusters. They do not count as behind.
     pub files_lost: u64,
@@ -34,14 +37,17 @@ pub struct ReplicationStatus {
     pub scanning: bool,
     /// The recent copy rate of all clusters together.
     #[serde(serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub bytes_per_second: ByteCount,
-    /// The rate limit of each receiving cluster.
+    /// The rate limit of each receiving cluster. Null if unlimited.
     #[serde(serialize_with = "json::bytes")]
+    #[schema(value_type = Option<u64>)]
     pub bytes_per_second_max: Option<ByteCount>,
-    /// The estimated time to copy the backlog at the recent rate; `None` if it is not being copied.
+    /// The estimated time to copy the backlog at the recent rate. Null if files are behind and the rate is 0.
     #[serde(rename = "eta_millis", serialize_with = "json::millis")]
+    #[schema(value_type = Option<u64>)]
     pub eta: Option<Duration>,
-    /// The backlog, by source and target cluster.
+    /// The files that are behind, grouped by source and target cluster.
     pub routes: Vec<Route>,
     /// The names of the clusters that are draining or drained.
     pub draining: Vec<String>,
@@ -69,35 +75,39 @@ impl ReplicationStatus {
 }
 
 /// The files that wait to be copied from one cluster to another.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Route {
     /// The name of the cluster that has the files.
     pub source: String,
-    /// The name of the cluster that receives them; `None` if no further cluster exists.
+    /// The name of the cluster that receives them; null if no further cluster exists.
     pub target: Option<String>,
     /// The number of files.
     pub files: u64,
     /// Their total size.
     #[serde(rename = "bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub size: ByteCount,
     /// Why no copies are being made, or the error of a recent copy; empty if there is no problem.
     pub problem: String,
 }
 
 /// A version that still needs a copy in another cluster, or is lost.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct BacklogEntry {
-    /// The version.
+    /// The file's version.
+    #[schema(value_type = u64)]
     pub version: VersionId,
     /// The name of its bucket.
     pub bucket: String,
     /// The length of its content.
     #[serde(serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub size: ByteCount,
     /// How long it has waited.
     #[serde(rename = "age_millis", serialize_with = "json::millis")]
+    #[schema(value_type = u64)]
     pub age: Duration,
     /// The names of the clusters that store it; empty if it is lost.
     pub clusters: Vec<String>,

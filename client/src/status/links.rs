@@ -5,28 +5,32 @@ use std::time::Duration;
 
 use proto::names::v1 as wire;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::model::REPORT_AGE_MAX;
 
 /// One direction in which connections to a running server fail.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct BrokenLink {
     /// The name of the process that cannot connect; `client` for the caller itself.
     pub from: String,
-    /// The kind of that process.
+    /// `supernode`, `node`, `gateway` or `client`.
+    #[schema(value_type = String)]
     pub from_kind: ProcessKind,
-    /// Its cluster, if it is a node.
+    /// Its cluster. Null unless it is a node.
     pub from_cluster: Option<String>,
     /// The name of the server that cannot be reached.
     pub to: String,
-    /// The kind of that server.
+    /// `supernode` or `node`.
+    #[schema(value_type = String)]
     pub to_kind: ProcessKind,
-    /// Its cluster, if it is a node.
+    /// Its cluster. Null unless it is a node.
     pub to_cluster: Option<String>,
     /// The `host:port` at which it cannot be reached.
     pub address: String,
-    /// The purpose of that port.
+    /// `control` or `data`.
+    #[schema(value_type = String)]
     pub port: LinkPort,
 }
 

@@ -6,6 +6,7 @@ use common::ids::NodeId;
 use common::units::ByteCount;
 use proto::names::v1 as wire;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::links::{self, BrokenLink};
 use super::shard_spread::{ShardVoters, count_misplaced_shards, list_shard_voters};
@@ -27,7 +28,7 @@ use crate::tier::TierStatus;
 use crate::webhooks::WebhookStatus;
 
 /// Everything that the servers report about the installation.
-#[derive(Clone, PartialEq, Debug, Default, Serialize)]
+#[derive(Clone, PartialEq, Debug, Default, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Report {
     /// The supernodes' Raft group.
@@ -38,6 +39,7 @@ pub struct Report {
     pub files: u64,
     /// The total size of all files, each counted once.
     #[serde(rename = "logical_bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub size: ByteCount,
     /// The number of open uploads.
     pub uploads_open: u64,
@@ -58,31 +60,34 @@ pub struct Report {
     /// The names of the retired clusters, which cannot be used again.
     #[serde(skip)]
     pub retired_clusters: Vec<String>,
-    /// `None` if the caller is not an administrator.
+    /// The totals of access control and auditing. Null for non-administrators.
     pub access: Option<AccessStatus>,
-    /// `None` if the caller is not an administrator.
+    /// The state of backups and recoveries. Null for non-administrators.
     pub backup: Option<BackupStatus>,
-    /// The divergences that no administrator has confirmed. Empty if the caller is not an administrator.
+    /// The unconfirmed divergences, each with its `group`, `member` (or null), `detail` and `found_wall_millis`. Empty
+    /// for non-administrators.
     pub divergences: Vec<Divergence>,
-    /// `None` if the caller is not an administrator.
+    /// The amount of lost content. Null for non-administrators.
     pub losses: Option<LossStatus>,
-    /// `None` if the caller is not an administrator.
+    /// The progress of replication. Null for non-administrators.
     pub replication: Option<ReplicationStatus>,
-    /// `None` if the caller is not an administrator.
+    /// The snapshots of all buckets. Null for non-administrators.
     pub snapshots: Option<SnapshotStatus>,
-    /// `None` if the caller is not an administrator.
+    /// The appends and small writes that the supernodes hold. Null for non-administrators.
     pub patches: Option<PatchStatus>,
     /// Empty if the caller is not an administrator.
     #[serde(skip)]
     pub(crate) stuck_folds: Vec<wire::StuckFold>,
-    /// `None` if the caller may not write, and until a cluster has reported its disks.
+    /// The room for new files, and what holds the space. Null for an access key that may not write, and until a cluster
+    /// has reported its disks.
     pub space: Option<SpaceStatus>,
     /// The buckets whose trash is in the way of writers who may not purge it. Only for their owners and administrators.
     #[serde(skip)]
     pub(crate) refused_writes: Vec<wire::RefusedWrites>,
-    /// The registered gateways, in order of name. Empty while the supernodes have no leader.
+    /// The gateways that have registered with the supernodes, in order of name. A gateway that stops cleanly is
+    /// removed. Empty while the supernodes have no leader.
     pub gateways: Vec<GatewayStatus>,
-    /// The directions in which a running server cannot be reached.
+    /// Each direction in which connections to a running server fail.
     pub broken_links: Vec<BrokenLink>,
     /// The servers whose metadata disk hangs, for example `supernode s1`.
     #[serde(skip)]
@@ -93,7 +98,7 @@ pub struct Report {
     /// While there is no leader: the supernodes that answered this client.
     #[serde(skip)]
     pub answering_supernodes: Vec<NodeId>,
-    /// The key-value stores, in order of name. Empty if the caller is not an administrator.
+    /// The key-value stores, in order of name. Empty for non-administrators.
     pub stores: Vec<StoreSummary>,
     /// The number of dropped stores that can be restored. 0 if the caller is not an administrator.
     #[serde(skip)]
@@ -103,13 +108,15 @@ pub struct Report {
     pub redis_tls_addresses: BTreeSet<String>,
     /// The links between the clusters, and their read caches.
     pub overlay: OverlayStatus,
-    /// The S3 tiers, in order of name. Empty if the caller is not an administrator.
+    /// The S3 tiers, in order of name. Empty for non-administrators. `health` is `degraded` if a tier has problems or
+    /// damaged chunks, or is read-only.
     pub tiers: Vec<TierStatus>,
-    /// The webhooks, in order of name. Empty if the caller is not an administrator.
+    /// The webhooks, in order of name. Empty for non-administrators. `health` is `degraded` if one fails, is paused, is
+    /// over an hour behind or has missed events.
     pub webhooks: Vec<WebhookStatus>,
-    /// The clusters that use erasure coding. Empty if the caller is not an administrator.
+    /// The state of each cluster that uses erasure coding. Empty for non-administrators.
     pub erasure: Vec<ErasureStatus>,
-    /// The machines that run `dbfs server`, in order of name.
+    /// The machines that run `dbfs server`, in order of name, as of their last report.
     pub machines: Vec<Machine>,
     /// Why a setting is not in effect on a machine, with the machine's name.
     #[serde(skip)]
@@ -146,16 +153,16 @@ pub struct Safety {
 }
 
 /// The snapshots of all buckets.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct SnapshotStatus {
     /// The number of snapshots.
     pub count: u64,
     /// The size of the versions that only snapshots hold.
     pub held_bytes: u64,
-    /// The buckets whose schedule should have taken a snapshot ten minutes ago.
+    /// The names of the buckets whose schedule should have taken a snapshot ten minutes ago.
     pub overdue_buckets: Vec<String>,
-    /// The buckets with an unfinished restore.
+    /// The names of the buckets with an unfinished restore.
     pub restoring_buckets: Vec<String>,
 }
 
@@ -167,7 +174,7 @@ impl From<wire::SnapshotStatus> for SnapshotStatus {
 }
 
 /// The appends and small writes that the supernodes hold.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct PatchStatus {
     /// The files whose patches wait to be folded into chunks.

@@ -2,19 +2,20 @@
 
 use proto::names::v1 as wire;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 /// The parts, minus `saved_bytes`, add up to `used_bytes`. A user who is not an administrator sees only the content of
 /// their own buckets, and the room is rounded down by up to 6 %.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct SpaceStatus {
     /// The size of the new files that fit now, with two replicas.
     pub room_bytes: u64,
     /// The room that the disks would have without any chunk.
     pub capacity_bytes: u64,
-    /// The disk with the least free space. Only for administrators.
+    /// The disk with the least free space. Null for non-administrators.
     pub limit: Option<LimitingDisk>,
-    /// The space that the parts take together.
+    /// The sum of the following parts, minus `saved_bytes`. For non-administrators, only the content of their buckets.
     pub used_bytes: u64,
     /// Current files.
     pub file_bytes: u64,
@@ -37,7 +38,7 @@ pub struct SpaceStatus {
 }
 
 /// The disk that limits the room.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct LimitingDisk {
     /// The name of its cluster.

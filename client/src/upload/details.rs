@@ -7,22 +7,23 @@
 use std::sync::atomic::Ordering;
 
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::receipt::UploadReceipt;
 use super::session::OpenedUpload;
 use crate::replication::ClusterAck;
 
 /// A receipt, with the clusters that stored the version when it was acknowledged.
-#[derive(Clone, PartialEq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct UploadDetails {
     /// The version, and its durability in the cluster that received it.
     #[serde(flatten)]
     pub receipt: UploadReceipt,
-    /// The replication mode that applied. `None` if the bucket uses one cluster, or the file is inline and depends on
-    /// no cluster.
+    /// `sync` or `async`, whichever applied. Null if the bucket uses one cluster, and for an inline file.
+    #[schema(value_type = Option<String>)]
     pub cluster_ack: Option<ClusterAck>,
-    /// The names of the clusters that are known to store the version.
+    /// The names of the clusters that are known to store the file when the upload is acknowledged.
     pub clusters: Vec<String>,
     /// Whether the servers have confirmed that a mount's version did not become a conflict copy.
     #[serde(skip)]

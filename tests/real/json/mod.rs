@@ -5,6 +5,7 @@ mod csi;
 mod erasure;
 mod hosts;
 mod k8s;
+mod meanings;
 mod page;
 mod relink;
 mod rows;

@@ -1,17 +1,20 @@
 //! `docs/reference/json.md` as a schema: the fields of each command, their types, and which of them are required.
 //!
 //! Real output is compared with the page. With `DBFS_WRITE_PAGES` set, each difference is written into the page
-//! instead, so its sections, fields and types come from the output. Only the meanings are written by hand, and a
-//! rewrite keeps them.
+//! instead, so its sections, fields and types come from the output. The meanings of the library's fields come from
+//! their doc comments. Other meanings, and links, are written by hand, and a rewrite keeps them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
 use serde_json::Value;
 
+use super::meanings;
+
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/json.md");
 const REGENERATE: &str = "DBFS_WRITE_PAGES=1 cargo test -p dbfs --test real json::";
 const OPTIONAL: &str = "*(optional)*";
+const ANY_KEYS: &str = "*(any keys)*";
 
 /// Guards the file [`PAGE`], which several tests read and write.
 static FILE: Mutex<()> = Mutex::new(());
@@ -62,14 +65,19 @@ impl Page {
         Self::parse(&std::fs::read_to_string(PAGE).unwrap())
     }
 
+    fn write(change: impl FnOnce(&str) -> String) {
+        let _file = FILE.lock().unwrap_or_else(PoisonError::into_inner);
+        let changed = Self::parse(&change(&std::fs::read_to_string(PAGE).unwrap()));
+        std::fs::write(PAGE, changed.with_doc_comments().join("\n") + "\n").unwrap();
+    }
+
     /// Fails unless `value` is an object with the fields of the section `name`.
     #[track_caller]
     pub(super) fn check(&self, name: &str, value: &Value) {
         // Rejects `u64::MAX` as a marker for "unknown"; the contract uses null.
         assert!(!value.to_string().contains("18446744073709551"), "{name}: {value}");
         if std::env::var_os("DBFS_WRITE_PAGES").is_some() {
-            let _file = FILE.lock().unwrap_or_else(PoisonError::into_inner);
-            return std::fs::write(PAGE, updated(&std::fs::read_to_string(PAGE).unwrap(), name, value)).unwrap();
+            return Self::write(|text| updated(text, name, value));
         }
         // Some fields are null in most runs, so a field without a type accepts any value.
         let mut edits = self.edits(name, value);
@@ -104,6 +112,33 @@ impl Page {
         Some(object)
     }
 
+    /// All fields, by paths such as `status: gateways.url`.
+    fn fields(&self) -> BTreeMap<String, Field> {
+        let mut fields = BTreeMap::new();
+        for section in self.sections.keys() {
+            self.object_of(section).unwrap().list(&format!("{section}: "), &mut fields);
+        }
+        fields
+    }
+
+    /// Returns the lines, with the doc comments as meanings. A field keeps its markers and a closing `; see [link]`.
+    fn with_doc_comments(mut self) -> Vec<String> {
+        let fields = self.fields();
+        for mut meanings in meanings::of_all_types() {
+            let example = meanings.keys().next().cloned();
+            meanings.retain(|path, _| fields.contains_key(path));
+            assert!(!meanings.is_empty(), "the page has no field of the type of {example:?}");
+            for (path, meaning) in meanings {
+                self.rewrite(fields[&path].line, path.rsplit([' ', '.']).next().unwrap(), |_, text| {
+                    let mut words = Vec::from_iter([OPTIONAL, ANY_KEYS].into_iter().filter(|it| text.contains(it)));
+                    words.push(&meaning);
+                    *text = words.join(" ") + text.find("; see [").map_or("", |at| &text[at..]);
+                });
+            }
+        }
+        self.lines
+    }
+
     fn edits(&self, name: &str, value: &Value) -> Vec<Edit> {
         let Some(object) = self.object_of(name) else { return vec![Edit::AddSection(name.to_owned())] };
         let mut edits = Vec::new();
@@ -130,7 +165,7 @@ impl Page {
                 }
                 if let Some(section) = link(&field.text) {
                     edits.extend(self.edits(&section, item));
-                } else if !field.below.fields.is_empty() || (item.is_object() && !field.text.contains("*(any keys)*")) {
+                } else if !field.below.fields.is_empty() || (item.is_object() && !field.text.contains(ANY_KEYS)) {
                     self.compare_object(&field.below, item, edits);
                 }
             }
@@ -172,6 +207,13 @@ impl Object {
             (name.to_owned(), Field { line, types, text, below: Self::parse(lines, line + 1, end, depth + 1) })
         };
         Self { fields: starts.iter().zip(ends).map(field).collect(), end, depth }
+    }
+
+    fn list(&self, prefix: &str, all: &mut BTreeMap<String, Field>) {
+        for (name, field) in &self.fields {
+            all.insert(format!("{prefix}{name}"), field.clone());
+            field.below.list(&format!("{prefix}{name}."), all);
+        }
     }
 }
 
@@ -223,21 +265,26 @@ fn link(text: &str) -> Option<String> {
 /// Checks the page against the released fields, so that regenerating it cannot hide the removal of a field.
 #[test]
 fn released_json_fields_are_still_documented() {
-    fn list(object: &Object, prefix: &str, items: &mut Vec<String>) {
-        for (name, field) in &object.fields {
-            let meaning = field.text.replace(OPTIONAL, "");
-            assert!(!meaning.trim().is_empty(), "write the meaning of {prefix}{name} into docs/reference/json.md");
-            items.push(format!("{prefix}{name}"));
-            items.extend(field.is_always().then(|| format!("{prefix}{name} is always present")));
-            items.extend(link(&field.text).map(|section| format!("{prefix}{name} holds {section}")));
-            list(&field.below, &format!("{prefix}{name}."), items);
-        }
-    }
-    let (page, mut items) = (Page::read(), Vec::new());
-    for section in page.sections.keys() {
-        list(&page.object_of(section).unwrap(), &format!("{section}: "), &mut items);
+    let mut items = Vec::new();
+    for (path, field) in Page::read().fields() {
+        let meaning = field.text.replace(OPTIONAL, "");
+        assert!(!meaning.trim().is_empty(), "write the meaning of {path} into docs/reference/json.md");
+        items.extend(field.is_always().then(|| format!("{path} is always present")));
+        items.extend(link(&field.text).map(|section| format!("{path} holds {section}")));
+        items.push(path);
     }
     dbfs_tests::check_released("json-fields", items);
+}
+
+#[test]
+fn meanings_are_the_doc_comments_of_the_library() {
+    if std::env::var_os("DBFS_WRITE_PAGES").is_some() {
+        Page::write(str::to_owned);
+    }
+    let page = Page::read();
+    for (line, expected) in page.lines.clone().into_iter().zip(page.with_doc_comments()) {
+        assert_eq!(line, expected, "change the doc comment instead of docs/reference/json.md, and run: {REGENERATE}");
+    }
 }
 
 #[test]

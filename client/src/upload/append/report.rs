@@ -4,24 +4,29 @@ use common::ids::VersionId;
 use common::path::RemotePath;
 use common::units::ByteCount;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::error::Error;
 use crate::json;
 
 /// A completed append.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Appended {
     /// The requested path.
     #[serde(serialize_with = "json::text")]
+    #[schema(value_type = String)]
     pub path: RemotePath,
     /// The version that ends with the input's last byte. A later append may supersede it.
+    #[schema(value_type = u64)]
     pub version: VersionId,
     /// The length of that version.
     #[serde(serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub size: ByteCount,
     /// The length of the input.
     #[serde(rename = "appended_bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub appended: ByteCount,
 }
 
