@@ -21,6 +21,7 @@ use proto::objects::{Purpose, alias, is_name, key_of_copy, path_of_key, remainde
 use serde::Serialize;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio_util::io::StreamReader;
+use utoipa::ToSchema;
 
 use crate::client::Client;
 use crate::describe::{describe, describe_source};
@@ -56,16 +57,20 @@ pub struct CopyOptions {
 }
 
 /// The version that a copy has created.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
+#[schema(as = RestoredVersion)]
 #[non_exhaustive]
 pub struct Copied {
     /// The path of the copy.
     #[serde(serialize_with = "json::text")]
+    #[schema(value_type = String)]
     pub path: RemotePath,
     /// The new version.
+    #[schema(value_type = u64)]
     pub version: VersionId,
     /// The length of the content.
     #[serde(serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
     pub size: ByteCount,
 }
 

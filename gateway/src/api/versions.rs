@@ -1,12 +1,12 @@
 //! Lists and restores the versions of files, including deleted files.
 
-use client::copy::CopyOptions;
+use client::copy::{Copied, CopyOptions};
 use client::names::Pages;
 use client::upload::Condition;
 use client::versions::FileVersion;
 use common::ids::VersionId;
 use common::path::RemotePath;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
 use super::input::parse_path;
@@ -68,21 +68,13 @@ pub(super) struct VersionChoice {
     version: Option<u64>,
 }
 
-#[derive(Serialize, ToSchema)]
-pub(super) struct RestoredVersion {
-    path: String,
-    /// The new current version.
-    version: u64,
-    size: u64,
-}
-
 /// Makes a copy of an earlier version the current version. The history keeps all its entries.
 #[utoipa::path(post, path = "/api/v1/versions/restore", tag = "versions", request_body = VersionChoice,
-    responses((status = OK, description = "The new version", body = RestoredVersion)))]
+    responses((status = OK, description = "The new version", body = Copied)))]
 pub(super) async fn restore_version(
     caller: Caller,
     Json(choice): Json<VersionChoice>,
-) -> Result<Json<RestoredVersion>, Problem> {
+) -> Result<Json<Copied>, Problem> {
     let path = parse_file_path(&choice.path)?;
     let mut options = CopyOptions::default();
     if let Some(version) = choice.version {
@@ -91,8 +83,7 @@ pub(super) async fn restore_version(
         // Restore only if the file is absent. It may have been written again since the caller saw it deleted.
         (options.version, options.condition) = (Some(find_newest_content(&caller, &path).await?), Condition::Absent);
     }
-    let copied = caller.copy(&path, &path, options).await?;
-    Ok(Json(RestoredVersion { path: copied.path.to_string(), version: copied.version.get(), size: copied.size.get() }))
+    Ok(Json(caller.copy(&path, &path, options).await?))
 }
 
 async fn find_newest_content(caller: &Caller, path: &RemotePath) -> Result<VersionId, Problem> {
