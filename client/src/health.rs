@@ -49,7 +49,8 @@ pub enum Health {
 }
 
 /// A condition that an operator should know about.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
+#[schema(as = Finding)]
 #[non_exhaustive]
 pub struct Problem {
     /// The health that the installation would have if this were its only problem.

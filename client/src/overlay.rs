@@ -13,6 +13,7 @@ use crate::error::Error;
 
 /// The cluster graph and the read caches.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, ToSchema)]
+#[schema(as = Overlay)]
 #[non_exhaustive]
 pub struct OverlayStatus {
     /// The links, sorted by cluster name. Without links, all clusters are neighbours.
@@ -33,6 +34,7 @@ pub struct ClusterLink {
 
 /// The total of the read caches on a cluster's live nodes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
+#[schema(as = ReadCache)]
 #[non_exhaustive]
 pub struct CacheUsage {
     /// The cluster's name.

@@ -71,6 +71,7 @@ impl From<wire::Policy> for TierPolicy {
 
 /// The status of a tier. The figures are summed over the clusters that report to the supernodes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
+#[schema(as = Tier)]
 #[non_exhaustive]
 pub struct TierStatus {
     /// The tier's name.

@@ -64,7 +64,7 @@ pub struct FileVersion {
     pub lost: bool,
     /// The id that an imported version had in its source. S3 shows and accepts it in place of `version`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(ignore)]
+    #[schema(value_type = String)]
     pub imported_id: Option<String>,
 }
 

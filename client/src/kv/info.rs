@@ -15,6 +15,7 @@ use crate::json;
 
 /// A store, as of the latest report of its cluster. The usage is 0 for callers without the list right.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
+#[schema(as = Store)]
 #[non_exhaustive]
 pub struct StoreInfo {
     /// The name, which is also the path `/NAME` of its grants and access keys.
@@ -52,6 +53,7 @@ pub struct StoreInfo {
 
 /// One Raft group of a store.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
+#[schema(as = Shard)]
 #[non_exhaustive]
 pub struct ShardInfo {
     /// The position in the store, from 0.

@@ -19,6 +19,7 @@ pub(crate) const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// A Raft group.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, ToSchema)]
+#[schema(as = NamesGroup)]
 pub struct GroupState {
     /// `names`, or the name of the cluster.
     pub name: String,
@@ -114,6 +115,7 @@ pub enum Replication {
 
 /// The status of a cluster, from its last report.
 #[derive(Clone, PartialEq, Debug, Serialize, ToSchema)]
+#[schema(as = Cluster)]
 pub struct ClusterState {
     /// The cluster's id.
     #[schema(value_type = String)]
@@ -236,6 +238,7 @@ pub struct DiskMoves {
 
 /// The status of a node.
 #[derive(Clone, PartialEq, Debug, Serialize, ToSchema)]
+#[schema(as = StorageNode)]
 pub struct NodeInfo {
     /// The node as a member of its cluster's group.
     #[serde(flatten)]
@@ -283,6 +286,7 @@ impl NodeInfo {
 
 /// The status of a disk.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
+#[schema(as = Disk)]
 pub struct DiskInfo {
     /// The data directory on the node.
     pub path: String,

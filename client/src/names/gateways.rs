@@ -13,6 +13,7 @@ use crate::routing::CallSpec;
 
 /// A gateway, as of its last heartbeat. The load figures are 0 for users who are not administrators.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
+#[schema(as = Gateway)]
 #[non_exhaustive]
 pub struct GatewayStatus {
     /// The name from its configuration.

@@ -60,7 +60,7 @@ pub struct TrashItem {
     /// Why the item does not expire: `recovery` after the rebuild of a group, or `successor` while the file that
     /// replaced it cannot be read.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(ignore)]
+    #[schema(value_type = String)]
     pub held: Option<String>,
     /// Whether the item is kept beyond its trash period.
     #[serde(skip)]

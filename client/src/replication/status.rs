@@ -14,6 +14,7 @@ use crate::json;
 /// The state of replication in the installation. File counts include the trash, and uploads that await synchronous
 /// replication.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
+#[schema(as = Replication)]
 #[non_exhaustive]
 pub struct ReplicationStatus {
     /// The number of buckets that keep their files in more than one cluster.
@@ -76,6 +77,7 @@ impl ReplicationStatus {
 
 /// The files that wait to be copied from one cluster to another.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
+#[schema(as = ReplicationRoute)]
 #[non_exhaustive]
 pub struct Route {
     /// The name of the cluster that has the files.

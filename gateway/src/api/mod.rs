@@ -23,7 +23,6 @@ mod placement;
 mod shares;
 mod snapshots;
 mod status;
-mod status_schema;
 mod stores;
 mod trash;
 mod users;

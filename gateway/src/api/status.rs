@@ -1,15 +1,27 @@
 //! The status of the installation, and the draining of its servers.
 
+use client::health::{self, StatusDocument};
 use client::names::{NodeInfo, NodeOrder};
 use common::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use utoipa::{IntoParams, ToSchema};
 
-use super::status_schema::Status;
 use crate::auth::{Caller, WithoutQuorum};
 use crate::extract::{Json, Path};
 use crate::problem::Problem;
+
+/// The document of `dbfs status --json`, with `findings` and `supernodes`.
+#[derive(Serialize, ToSchema)]
+pub(super) struct Status {
+    #[serde(flatten)]
+    #[schema(inline)]
+    document: StatusDocument,
+    /// The problems, each with its remedy.
+    findings: Vec<health::Problem>,
+    /// The members of `names`, in the form of nodes.
+    supernodes: Vec<NodeInfo>,
+}
 
 /// Shows health, leaders, nodes, gateways, space, repair and replication. Only administrators see all details. With a
 /// token or the session cookie, it also works while the supernodes have no quorum.
@@ -17,13 +29,8 @@ use crate::problem::Problem;
     responses((status = OK, description = "The status, whatever the health", body = Status)))]
 pub(super) async fn get_status(WithoutQuorum(client): WithoutQuorum) -> Result<Json<Value>, Problem> {
     let report = client.report().await?;
-    let supernodes: Vec<NodeInfo> = report.names.members.iter().map(NodeInfo::of_supernode).collect();
-    let mut status = report.to_json(&[]);
-    if let Value::Object(fields) = &mut status {
-        fields.insert("findings".to_owned(), json!(report.problems()));
-        fields.insert("supernodes".to_owned(), json!(supernodes));
-    }
-    Ok(Json(status))
+    let supernodes = report.names.members.iter().map(NodeInfo::of_supernode).collect();
+    Ok(Json(json!(Status { findings: report.problems(), supernodes, document: report.into() })))
 }
 
 #[derive(Deserialize, IntoParams)]

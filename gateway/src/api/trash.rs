@@ -18,10 +18,7 @@ pub(super) async fn list_trash(
     Query(query): Query<SubtreeQuery>,
 ) -> Result<Json<Page<TrashItem>>, Problem> {
     let pages = caller.trash_entries(&parse_path_or_root(query.path.as_deref())?);
-    let mut page = Page::<TrashItem>::fetch(pages, query.page_token).await?;
-    // Only `--json` has this field.
-    page.items.iter_mut().for_each(|item| item.held = None);
-    Ok(Json(page))
+    Page::fetch(pages, query.page_token).await.map(Json)
 }
 
 #[derive(Deserialize, ToSchema)]

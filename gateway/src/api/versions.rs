@@ -1,7 +1,6 @@
 //! Lists and restores the versions of files, including deleted files.
 
 use client::copy::{Copied, CopyOptions};
-use client::names::Pages;
 use client::upload::Condition;
 use client::versions::FileVersion;
 use common::ids::VersionId;
@@ -36,7 +35,7 @@ pub(super) async fn list_versions(
     Query(query): Query<VersionsQuery>,
 ) -> Result<Json<Page<FileVersion>>, Problem> {
     let pages = caller.versions(&parse_file_path(&query.path)?, Some(parse_limit(query.limit)?));
-    fetch_page(pages, query.page_token).await.map(Json)
+    Page::fetch(pages, query.page_token).await.map(Json)
 }
 
 /// Lists the deleted files below a directory, in order of key. Each item is the newest delete marker of a file.
@@ -47,16 +46,9 @@ pub(super) async fn list_deleted_files(
     Query(query): Query<VersionsQuery>,
 ) -> Result<Json<Page<FileVersion>>, Problem> {
     let pages = caller.versions_below(&parse_path(&query.path)?, Some(parse_limit(query.limit)?));
-    let mut page = fetch_page(pages, query.page_token).await?;
+    let mut page = Page::<FileVersion>::fetch(pages, query.page_token).await?;
     page.items.retain(|item| item.latest && item.delete_marker);
     Ok(Json(page))
-}
-
-async fn fetch_page(pages: Pages<FileVersion>, token: Option<String>) -> Result<Page<FileVersion>, Problem> {
-    let mut page = Page::<FileVersion>::fetch(pages, token).await?;
-    // Only `--json` has this field.
-    page.items.iter_mut().for_each(|item| item.imported_id = None);
-    Ok(page)
 }
 
 #[derive(Deserialize, ToSchema)]
