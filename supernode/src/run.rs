@@ -8,26 +8,9 @@ use common::tls::{ALPN_CONTROL, Identity, Reloadable, Role};
 use consensus::rebuild::StoppedMember;
 use consensus::{Group, Settings};
 use futures::future::BoxFuture;
-use proto::access::v1::access_server::AccessServer;
-use proto::audit::v1::audit_server::AuditServer;
-use proto::backup::v1::backups_server::BackupsServer;
-use proto::buckets::v1::buckets_server::BucketsServer;
-use proto::changes::v1::changes_server::ChangesServer;
 use proto::control::GroupClient;
 use proto::error::ErrorCode;
-use proto::gateway::v1::gateways_server::GatewaysServer;
-use proto::kv::v1::stores_server::StoresServer;
-use proto::loss::v1::losses_server::LossesServer;
-use proto::machines::v1::machines_server::MachinesServer;
-use proto::mounts::v1::mounts_server::MountsServer;
-use proto::names::v1::names_server::NamesServer;
-use proto::objects::v1::objects_server::ObjectsServer;
-use proto::registry::v1::registry_server::RegistryServer;
-use proto::replication::v1::replication_server::ReplicationServer;
 use proto::server::v1::server_server::ServerServer;
-use proto::tier::v1::tiers_server::TiersServer;
-use proto::trash::v1::trash_server::TrashServer;
-use proto::webhooks::v1::webhooks_server::WebhooksServer;
 use raft_server::inspect::InspectService;
 use raft_server::process::{Error, Process, bind, member_record};
 use server::admission::Admission;
@@ -37,11 +20,6 @@ use server::dispatch::{Dispatcher, QuorumCheck};
 use server::metrics::MetricTable;
 use server::seams::Seams;
 
-use crate::api::{
-    AccessService, AuditService, BackupsService, BucketsService, ChangesService, GatewaysService, LossesService,
-    MachinesService, MountsService, NamesService, ObjectsService, RegistryService, ReplicationService, StoresService,
-    TiersService, TrashService, WebhooksService,
-};
 use crate::clusters::succession;
 use crate::config::Config;
 use crate::context::identity::provider::Provider;
@@ -68,7 +46,7 @@ use crate::context::recalls::Recalls;
 use crate::context::{Context, PATCH_KIB_IN_FLIGHT_MAX};
 use crate::metrics::Metrics;
 use crate::model::search::index::SearchIndex;
-use crate::{background, metric_sources};
+use crate::{api, background, metric_sources};
 
 /// Limit per processor on concurrent requests that read a few rows. Further requests would only wait for each other.
 const LOOKUPS_PER_PROCESSOR: u32 = 4;
@@ -265,38 +243,12 @@ fn group_timings(config: &Config) -> consensus::Timings {
 }
 
 fn routes(context: &Arc<Context>) -> Routes {
-    let names = NamesServer::new(NamesService(Arc::clone(context)));
-    let registry = RegistryServer::new(RegistryService(Arc::clone(context)));
-    let trash = TrashServer::new(TrashService(Arc::clone(context)));
-    let replication = ReplicationServer::new(ReplicationService(Arc::clone(context)));
-    let access = AccessServer::new(AccessService(Arc::clone(context)));
-    let stores = StoresServer::new(StoresService(Arc::clone(context)));
-    let audit = AuditServer::new(AuditService(Arc::clone(context)));
     let inspect = InspectService {
         group: context.group.clone(),
         dispatcher: context.dispatcher.clone(),
         lane: context.clients.clone(),
     };
-    Routes::new()
-        .with_revoked_keys(context.revoked_keys.clone())
-        .with(names)
-        .with(trash)
-        .with(BackupsServer::new(BackupsService(Arc::clone(context))))
-        .with(access)
-        .with(replication)
-        .with(stores)
-        .with(LossesServer::new(LossesService(Arc::clone(context))))
-        .with(ObjectsServer::new(ObjectsService(Arc::clone(context))))
-        .with(MountsServer::new(MountsService(Arc::clone(context))))
-        .with(TiersServer::new(TiersService(Arc::clone(context))))
-        .with(WebhooksServer::new(WebhooksService(Arc::clone(context))))
-        .with(BucketsServer::new(BucketsService(Arc::clone(context))))
-        .with(ChangesServer::new(ChangesService(Arc::clone(context))))
-        .with(GatewaysServer::new(GatewaysService(Arc::clone(context))))
-        .with(MachinesServer::new(MachinesService(Arc::clone(context))))
-        .with(ServerServer::new(inspect))
-        .with_internal(registry)
-        .with_internal(audit)
+    api::routes(context).with_revoked_keys(context.revoked_keys.clone()).with(ServerServer::new(inspect))
 }
 
 #[cfg(test)]

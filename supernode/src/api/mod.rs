@@ -1,475 +1,479 @@
-//! The services of a supernode. They only dispatch each call to its handler in the `api` module of a feature.
+//! The table of a supernode's RPCs. A row says everything about its RPC that is not in the handler, which is in the
+//! `api` module of a feature. An RPC without a row does not compile, and neither does a row without its first three
+//! clauses.
 //!
-//! Every call runs through `server::dispatch`: admission, a request id, a time limit, counters. Generated types stay
-//! in the `api` modules.
+//! A row begins with `method(Request) = handler in lane`. A call takes one permit of that admission lane. With `per
+//! FIELD`, it is weighted by the number of items in that field, and with `* WEIGHT` by a constant (`weight.rs`).
+//! The clauses follow in this order:
 //!
-//! Read `context/call.rs` first.
+//! | clause | meaning |
+//! |---|---|
+//! | `audit "ACTION"` | The action of the audit records that no command writes, such as reads and early denials |
+//! | `public_read VARIANT` | The callers for whom grants to everyone count: see [`PublicRead`] |
+//! | `secrets [FIELD, ...]` | The fields that the stored digest of a request would help to guess. It omits them. |
+//! | or `secrets (FUNCTION)` | The same for nested fields, or for a request with a map (`identity.rs`) |
+//! | `retry WRAPPER` | A wrapper of `context/retries.rs`. `unless FIELD` names the field that asks for a dry run. |
+//! | `needs LEVEL for "SUBJECT"` | Refuses the call below that level (P12), or only `if` a condition holds |
+//! | `name "NAME"` | The name in metrics and logs, if the method's own is ambiguous |
+//! | `is_poll true` | Idle clients repeat the call, so its caller does not count as an active user |
+//! | `then FUNCTION` | Runs before the answer is sent, after the permits are released |
+//!
+//! Every call runs through `context/call.rs` and `server::dispatch`: admission, a request id, a time limit, counters.
 
-mod gate;
 mod hello;
+mod identity;
 mod weight;
 
 use std::sync::Arc;
 
-use proto::access::v1 as sharing;
-use proto::access::v1::access_server::Access;
-use proto::audit::v1 as audit_log;
-use proto::audit::v1::audit_server::Audit;
-use proto::backup::v1 as backup;
-use proto::backup::v1::backups_server::Backups;
-use proto::buckets::v1 as bucket;
-use proto::buckets::v1::buckets_server::Buckets;
-use proto::changes::v1 as feed;
-use proto::changes::v1::changes_server::Changes;
-use proto::gateway::v1 as gateway;
-use proto::gateway::v1::gateways_server::Gateways;
-use proto::kv::v1 as kv;
-use proto::kv::v1::stores_server::Stores;
-use proto::loss::v1 as loss;
-use proto::loss::v1::losses_server::Losses;
-use proto::machines::v1 as machines;
-use proto::machines::v1::machines_server::Machines;
-use proto::mounts::v1 as mount;
-use proto::mounts::v1::mounts_server::Mounts;
-use proto::names::v1 as wire;
-use proto::names::v1::names_server::Names;
-use proto::objects::v1 as object;
-use proto::objects::v1::objects_server::Objects;
-use proto::registry::v1 as registry;
-use proto::registry::v1::registry_server::Registry;
-use proto::replication::v1 as copies;
-use proto::replication::v1::replication_server::Replication;
-use proto::tier::v1 as tier;
-use proto::tier::v1::tiers_server::Tiers;
-use proto::trash::v1 as trash;
-use proto::trash::v1::trash_server::Trash;
-use proto::webhooks::v1 as webhook;
-use proto::webhooks::v1::webhooks_server::Webhooks;
+use prost::bytes::Bytes;
+use proto::access::v1::access_server::{Access, AccessServer};
+use proto::audit::v1::audit_server::{Audit, AuditServer};
+use proto::backup::v1::backups_server::{Backups, BackupsServer};
+use proto::buckets::v1::buckets_server::{Buckets, BucketsServer};
+use proto::changes::v1::changes_server::{Changes, ChangesServer};
+use proto::control::Rpc;
+use proto::gateway::v1::gateways_server::{Gateways, GatewaysServer};
+use proto::kv::v1::stores_server::{Stores, StoresServer};
+use proto::loss::v1::losses_server::{Losses, LossesServer};
+use proto::machines::v1::machines_server::{Machines, MachinesServer};
+use proto::mounts::v1::mounts_server::{Mounts, MountsServer};
+use proto::names::v1::names_server::{Names, NamesServer};
+use proto::objects::v1::objects_server::{Objects, ObjectsServer};
+use proto::registry::v1::registry_server::{Registry, RegistryServer};
+use proto::replication::v1::replication_server::{Replication, ReplicationServer};
+use proto::tier::v1::tiers_server::{Tiers, TiersServer};
+use proto::trash::v1::trash_server::{Trash, TrashServer};
+use proto::webhooks::v1::webhooks_server::{Webhooks, WebhooksServer};
+use server::control::Routes;
 
-use crate::access::api::{
-    create_user, get_ticket_rules, list_users, login, logout, set_password, set_quota, set_role, set_user_enabled,
-    who_am_i,
-};
-use crate::clusters::api::{heartbeat, order_node, retire_cluster, set_repair};
+use crate::context::Context;
 use crate::context::call::{Call, serve};
-use crate::context::{Context, retries};
-use crate::files::api::{
-    batch_delete, batch_resolve, batch_stat, delete, list, make_directory, rename, report_cache_use, resolve, stat,
-};
-use crate::replication::api::poll_copies;
-use crate::status::api::gateways;
-use crate::trash::api::{empty_trash, forecast, list_trash, restore_trash};
-use crate::uploads::api::{abort_upload, batch_open_upload, begin_moves, get_upload, open_upload, publish, put_files};
-use crate::{
-    access, audit, backups, buckets, changes, delegations, enrollment, folds, mounts, objects, replication, search,
-    snapshots, sso, status, stores, tiers, uploads, webhooks,
-};
+use crate::context::retries::{self, Keyed};
+use crate::context::row::{PublicRead, Row};
+use crate::machine::command_level::remembers_imports;
+use crate::model::levels;
 
-#[derive(Clone, Debug)]
-pub(crate) struct NamesService(pub(crate) Arc<Context>);
+/// Implements every service of the table.
+pub(crate) struct Service(pub(crate) Arc<Context>);
 
-/// Client requests about deleted and replaced versions.
-#[derive(Clone, Debug)]
-pub(crate) struct TrashService(pub(crate) Arc<Context>);
+pub(crate) fn routes(context: &Arc<Context>) -> Routes {
+    let service = || Service(Arc::clone(context));
+    Routes::new()
+        .with(NamesServer::new(service()))
+        .with(TrashServer::new(service()))
+        .with(AccessServer::new(service()))
+        .with(ObjectsServer::new(service()))
+        .with(MountsServer::new(service()))
+        .with(StoresServer::new(service()))
+        .with(ReplicationServer::new(service()))
+        .with(BucketsServer::new(service()))
+        .with(ChangesServer::new(service()))
+        .with(TiersServer::new(service()))
+        .with(BackupsServer::new(service()))
+        .with(LossesServer::new(service()))
+        .with(GatewaysServer::new(service()))
+        .with(WebhooksServer::new(service()))
+        .with(MachinesServer::new(service()))
+        .with_internal(RegistryServer::new(service()))
+        .with_internal(AuditServer::new(service()))
+}
 
-#[derive(Clone, Debug)]
-pub(crate) struct RegistryService(pub(crate) Arc<Context>);
-
-/// Client requests about buckets, groups, grants, access keys and the audit log.
-#[derive(Clone, Debug)]
-pub(crate) struct AccessService(pub(crate) Arc<Context>);
-
-/// Requests from administrators about copies across clusters.
-#[derive(Clone, Debug)]
-pub(crate) struct ReplicationService(pub(crate) Arc<Context>);
-
-/// Requests from administrators about backups and rebuilt groups.
-#[derive(Clone, Debug)]
-pub(crate) struct BackupsService(pub(crate) Arc<Context>);
-
-/// Requests from administrators about lost content.
-#[derive(Clone, Debug)]
-pub(crate) struct LossesService(pub(crate) Arc<Context>);
-
-/// Requests about S3 objects (files addressed by key), including versions, copies and multipart uploads.
-#[derive(Clone, Debug)]
-pub(crate) struct ObjectsService(pub(crate) Arc<Context>);
-
-/// Requests from mounts, and about their leases.
-#[derive(Clone, Debug)]
-pub(crate) struct MountsService(pub(crate) Arc<Context>);
-
-/// Client requests about the configuration and the snapshots of buckets.
-#[derive(Clone, Debug)]
-pub(crate) struct BucketsService(pub(crate) Arc<Context>);
-
-/// Client requests for the change feeds of buckets.
-#[derive(Clone, Debug)]
-pub(crate) struct ChangesService(pub(crate) Arc<Context>);
-
-/// Requests from administrators about S3 tiers.
-#[derive(Clone, Debug)]
-pub(crate) struct TiersService(pub(crate) Arc<Context>);
-
-/// Requests from administrators about webhooks.
-#[derive(Clone, Debug)]
-pub(crate) struct WebhooksService(pub(crate) Arc<Context>);
-
-/// Requests from and about the machines of `dbfs server`.
-#[derive(Clone, Debug)]
-pub(crate) struct MachinesService(pub(crate) Arc<Context>);
-
-/// Requests about the registry of gateways.
-#[derive(Clone, Debug)]
-pub(crate) struct GatewaysService(pub(crate) Arc<Context>);
-
-/// Requests about key-value stores, from clients and from chunkservers that serve Redis clients.
-#[derive(Clone, Debug)]
-pub(crate) struct StoresService(pub(crate) Arc<Context>);
-
-/// Requests from the other supernodes.
-#[derive(Clone, Debug)]
-pub(crate) struct AuditService(pub(crate) Arc<Context>);
-
-/// The `handle` function of a module, or a function given by its path.
-macro_rules! handler {
-    ($module:ident) => {
-        $module::handle
+/// Encodes `$request` as its clause `secrets` says.
+macro_rules! encode_without {
+    ([], $request:expr) => {
+        $request.encode_request()
     };
-    ($function:path) => {
-        $function
+    ([$($secret:ident),+], $request:expr) => {{
+        let mut masked = $request.clone();
+        $(identity::mask(&mut masked.$secret);)+
+        masked.encode_request()
+    }};
+    (($function:path), $request:expr) => {
+        $function($request)
     };
 }
 
-/// Implements a gRPC service. Each call is counted under its name, admitted to a lane, and answered by a handler
-/// function in its module. A call takes one permit of the lane, or as many permits as `$weight` computes from the
-/// request. `$gate` is a function of `gate.rs`, and `$retry` is a wrapper of `context/retries.rs`. `$finish` runs
-/// after the permits are released.
+/// Implements the gRPC `$service` of `proto::$package` from its rows.
 macro_rules! calls {
-    ($service:ident for $server:ident {
-        $($call:ident($request:ty) -> $reply:ty = $name:literal $($module:ident)::+ in $lane:ident
-            $(* $weight:path)? $(, needs $gate:ident)? $(, retry $retry:ident)?
-            $(, then $finish:path)?;)+
-    }) => {
-        server::calls! { $service for $server(Context) {
-            $($call($request) -> $reply = |context, request| Box::pin(async move {
-                let lane = &context.$lane;
-                $(let lane = &lane.weighted($weight(request.get_ref()));)?
-                let handle = handler!($($module)::+);
-                $(let handle = move |call: Call, request: $request| retries::$retry(call, request, handle);)?
-                $(let handle = move |call: Call, request: $request| async move {
-                    gate::$gate(&request).confirm(&call.context).await?;
-                    handle(call, request).await
-                };)?
-                let answer = serve(context, lane, $name, request, handle).await;
-                $($finish(context, &answer).await;)?
-                answer
-            });)+
-        }}
+    ($service:ident in $package:ident {$(
+        $method:ident($request:ident) = $($handler:ident)::+ in $lane:ident $(per $items:ident)? $(* $weight:path)?,
+        audit $action:literal, public_read $public_read:ident, secrets $secrets:tt
+        $(, retry $retry:ident $(unless $dry_run:ident)?)?
+        $(, needs $level:ident for $subject:literal $(if |$asked:ident| $condition:expr)?)?
+        $(, name $name:literal)?
+        $(, is_poll $is_poll:literal)?
+        $(, then $($finish:ident)::+)?;
+    )+}) => {
+        const _: () = {
+            use proto::$package::v1::{$($request),+};
+
+            $(impl Keyed for $request {
+                fn identity(&self) -> Bytes {
+                    encode_without!($secrets, self)
+                }
+
+                $($(fn is_dry_run(&self) -> bool {
+                    self.$dry_run
+                })?)?
+            })+
+
+            server::calls! { $service for Service(Context) {
+                $($method($request) -> <$request as Rpc>::Reply = |context, request| Box::pin(async move {
+                    const ROW: Row = Row {
+                        $(name: $name,)?
+                        $(is_poll: $is_poll,)?
+                        ..Row::new(<$request as Rpc>::PATH, $action, PublicRead::$public_read)
+                    };
+                    let lane = &context.$lane;
+                    $(let lane = &lane.weighted(weight::$lane(request.get_ref().$items.len()));)?
+                    $(let lane = &lane.weighted($weight);)?
+                    let handle = crate::$($handler)::+;
+                    $(let handle = move |call: Call, request: $request| retries::$retry(call, request, handle);)?
+                    $(let handle = move |call: Call, request: $request| async move {
+                        $(if matches!(&request, $asked if $condition))? {
+                            call.context.confirm_level(levels::$level, $subject).await?;
+                        }
+                        handle(call, request).await
+                    };)?
+                    let answer = serve(context, lane, &ROW, request, handle).await;
+                    $(crate::$($finish)::+(context, &answer).await;)?
+                    answer
+                });)+
+            }}
+        };
     };
 }
 
-calls! { Names for NamesService {
-    hello(wire::HelloRequest) -> wire::HelloReply = "Hello" hello in lookups;
-    login(wire::LoginRequest) -> wire::LoginReply = "Login" login in clients, then login::delay_refusal;
-    who_am_i(wire::WhoAmIRequest) -> wire::User = "WhoAmI" who_am_i in lookups;
-    create_user(wire::CreateUserRequest) -> wire::User = "CreateUser" create_user in clients, retry replayed;
-    list_users(wire::ListUsersRequest) -> wire::ListUsersReply = "ListUsers" list_users in clients;
-    set_password(wire::SetPasswordRequest) -> wire::User = "SetPassword" set_password in clients, retry replayed;
-    set_user_enabled(wire::SetUserEnabledRequest) -> wire::User
-            = "SetUserEnabled" set_user_enabled in clients, retry replayed;
-    set_role(wire::SetRoleRequest) -> wire::User = "SetRole" set_role in clients, retry replayed;
-    set_quota(wire::SetQuotaRequest) -> wire::User = "SetQuota" set_quota in clients, retry replayed;
-    logout(wire::LogoutRequest) -> wire::User = "Logout" logout in clients, retry replayed;
-    list_buckets(wire::ListBucketsRequest) -> wire::ListBucketsReply
-            = "ListBuckets" buckets::api::compat::list in clients;
-    set_bucket(wire::SetBucketRequest) -> wire::Bucket
-            = "SetBucket" buckets::api::compat::set_copies in clients, retry replayed;
-    retire_cluster(wire::RetireClusterRequest) -> wire::RetireClusterReply
-            = "RetireCluster" retire_cluster in clients, retry replayed;
-    set_repair(wire::SetRepairRequest) -> wire::SetRepairReply = "SetRepair" set_repair in clients, retry recorded;
-    order_node(wire::OrderNodeRequest) -> wire::OrderNodeReply = "OrderNode" order_node in clients, retry recorded;
-    open_upload(wire::OpenUploadRequest) -> wire::UploadSession = "OpenUpload" open_upload in changes;
-    batch_open_upload(wire::BatchOpenUploadRequest) -> wire::BatchOpenUploadReply
-            = "BatchOpenUpload" batch_open_upload in changes * weight::batch_open_upload;
-    put_files(wire::PutFilesRequest) -> wire::PutFilesReply = "PutFiles" put_files in changes * weight::put_files;
-    get_upload(wire::GetUploadRequest) -> wire::UploadStatus = "GetUpload" get_upload in clients;
-    abort_upload(wire::AbortUploadRequest) -> wire::UploadStatus
-            = "AbortUpload" abort_upload in changes * weight::abort_upload;
-    resolve(wire::ResolveRequest) -> wire::ResolveReply = "Resolve" resolve in lookups;
-    report_cache_use(wire::ReportCacheUseRequest) -> wire::ReportCacheUseReply
-            = "ReportCacheUse" report_cache_use in lookups;
-    stat(wire::StatRequest) -> wire::Entry = "Stat" stat in lookups;
-    list(wire::ListRequest) -> wire::ListReply = "List" list in clients;
-    search(wire::SearchRequest) -> wire::SearchReply = "Search" search::api::handle in clients;
-    make_directory(wire::MakeDirectoryRequest) -> wire::Entry
-            = "MakeDirectory" make_directory in changes, needs make_directory, retry replayed;
-    rename(wire::RenameRequest) -> wire::Entry = "Rename" rename in changes, retry replayed;
-    delete(wire::DeleteRequest) -> wire::DeleteReply = "Delete" delete in changes, retry replayed;
-    batch_stat(wire::BatchStatRequest) -> wire::BatchStatReply = "BatchStat" batch_stat in lookups * weight::batch_stat;
-    batch_resolve(wire::BatchResolveRequest) -> wire::BatchResolveReply
-            = "BatchResolve" batch_resolve in lookups * weight::batch_resolve;
-    batch_delete(wire::BatchDeleteRequest) -> wire::BatchDeleteReply
-            = "BatchDelete" batch_delete in changes * weight::batch_delete;
-    status(wire::StatusRequest) -> wire::StatusReply = "Status" status::api::installation::handle in clients;
+calls! { Names in names {
+    hello(HelloRequest) = api::hello::handle in lookups,
+        audit "hello", public_read No, secrets [];
+    login(LoginRequest) = access::api::login::handle in clients,
+        audit "login", public_read No, secrets [password], then access::api::login::delay_refusal;
+    who_am_i(WhoAmIRequest) = access::api::who_am_i::handle in lookups,
+        audit "whoami", public_read Anonymous, secrets [];
+    create_user(CreateUserRequest) = access::api::create_user::handle in clients,
+        audit "user.add", public_read No, secrets [password, password_hash], retry replayed;
+    list_users(ListUsersRequest) = access::api::list_users::handle in clients,
+        audit "user.list", public_read No, secrets [];
+    set_password(SetPasswordRequest) = access::api::set_password::handle in clients,
+        audit "user.password", public_read No, secrets [password], retry replayed;
+    set_user_enabled(SetUserEnabledRequest) = access::api::set_user_enabled::handle in clients,
+        audit "user.enable", public_read No, secrets [], retry replayed;
+    set_role(SetRoleRequest) = access::api::set_role::handle in clients,
+        audit "user.role", public_read No, secrets [], retry replayed;
+    set_quota(SetQuotaRequest) = access::api::set_quota::handle in clients,
+        audit "user.quota", public_read No, secrets [], retry replayed;
+    logout(LogoutRequest) = access::api::logout::handle in clients,
+        audit "logout", public_read No, secrets [], retry replayed;
+    list_buckets(ListBucketsRequest) = buckets::api::compat::list in clients,
+        audit "bucket.list", public_read No, secrets [];
+    set_bucket(SetBucketRequest) = buckets::api::compat::set_copies in clients,
+        audit "bucket.set", public_read No, secrets [], retry replayed;
+    retire_cluster(RetireClusterRequest) = clusters::api::retire_cluster::handle in clients,
+        audit "cluster.retire", public_read No, secrets [], retry replayed;
+    set_repair(SetRepairRequest) = clusters::api::set_repair::handle in clients,
+        audit "cluster.repair", public_read No, secrets [], retry recorded;
+    order_node(OrderNodeRequest) = clusters::api::order_node::handle in clients,
+        audit "node.order", public_read No, secrets [], retry recorded unless dry_run;
+    open_upload(OpenUploadRequest) = uploads::api::open_upload::handle in changes,
+        audit "upload", public_read No, secrets [];
+    batch_open_upload(BatchOpenUploadRequest) = uploads::api::batch_open_upload::handle in changes per items,
+        audit "upload", public_read No, secrets [];
+    put_files(PutFilesRequest) = uploads::api::put_files::handle in changes per files,
+        audit "upload", public_read No, secrets [];
+    get_upload(GetUploadRequest) = uploads::api::get_upload::handle in clients,
+        audit "upload", public_read No, secrets [];
+    abort_upload(AbortUploadRequest) = uploads::api::abort_upload::handle in changes * weight::ABORT,
+        audit "upload", public_read No, secrets [];
+    resolve(ResolveRequest) = files::api::resolve::handle in lookups,
+        audit "download", public_read Anonymous, secrets [];
+    report_cache_use(ReportCacheUseRequest) = files::api::report_cache_use::handle in lookups,
+        audit "reportcacheuse", public_read Anonymous, secrets [];
+    stat(StatRequest) = files::api::stat::handle in lookups,
+        audit "stat", public_read Anonymous, secrets [];
+    list(ListRequest) = files::api::list::handle in clients,
+        audit "list", public_read Anonymous, secrets [];
+    search(SearchRequest) = search::api::handle in clients,
+        audit "search", public_read Users, secrets [];
+    make_directory(MakeDirectoryRequest) = files::api::make_directory::handle in changes,
+        audit "mkdir", public_read No, secrets (identity::of_new_directory), retry replayed,
+        needs FULL_RESTORES for "options for existing directories" if |request| request.existing != 0;
+    rename(RenameRequest) = files::api::rename::handle in changes,
+        audit "move", public_read No, secrets [], retry replayed;
+    delete(DeleteRequest) = files::api::delete::handle in changes,
+        audit "delete", public_read No, secrets [], retry replayed;
+    batch_stat(BatchStatRequest) = files::api::batch_stat::handle in lookups per items,
+        audit "stat", public_read Anonymous, secrets [];
+    batch_resolve(BatchResolveRequest) = files::api::batch_resolve::handle in lookups per items,
+        audit "download", public_read Anonymous, secrets [];
+    batch_delete(BatchDeleteRequest) = files::api::batch_delete::handle in changes per items,
+        audit "delete", public_read No, secrets [];
+    status(StatusRequest) = status::api::installation::handle in clients,
+        audit "status", public_read No, secrets [];
 } }
 
-calls! { Trash for TrashService {
-    list(trash::ListRequest) -> trash::ListReply = "ListTrash" list_trash in clients;
-    restore(trash::RestoreRequest) -> wire::Entry = "RestoreTrash" restore_trash in changes, retry replayed;
-    empty(trash::EmptyRequest) -> trash::EmptyReply = "EmptyTrash" empty_trash in clients, retry identified;
-    forecast(trash::ForecastRequest) -> trash::ForecastReply = "ForecastTrash" forecast in lookups;
+calls! { Trash in trash {
+    list(ListRequest) = trash::api::list_trash::handle in clients,
+        audit "trash.list", public_read No, secrets [], name "ListTrash";
+    restore(RestoreRequest) = trash::api::restore_trash::handle in changes,
+        audit "trash.restore", public_read No, secrets [], retry replayed, name "RestoreTrash";
+    empty(EmptyRequest) = trash::api::empty_trash::handle in clients,
+        audit "trash.empty", public_read No, secrets [], retry identified, name "EmptyTrash";
+    forecast(ForecastRequest) = trash::api::forecast::handle in lookups,
+        audit "stat", public_read No, secrets [], name "ForecastTrash";
 } }
 
-calls! { Registry for RegistryService {
-    heartbeat(registry::HeartbeatRequest) -> registry::HeartbeatReply = "Heartbeat" heartbeat in clusters;
-    publish(registry::PublishRequest) -> registry::PublishReply = "Publish" publish in clusters;
-    begin_moves(registry::BeginMovesRequest) -> registry::BeginMovesReply = "BeginMoves" begin_moves in clusters;
-    poll_copies(registry::PollCopiesRequest) -> registry::PollCopiesReply = "PollCopies" poll_copies in clusters;
-    poll_folds(registry::PollFoldsRequest) -> registry::PollFoldsReply = "PollFolds" folds::api::poll in clusters;
-    read_fold(registry::ReadFoldRequest) -> wire::ResolveReply = "ReadFold" folds::api::read in clusters;
-    get_tier_rules(registry::TierRulesRequest) -> registry::TierRulesReply
-            = "GetTierRules" tiers::api::rules in clusters;
-    get_ticket_rules(registry::TicketRulesRequest) -> registry::TicketRules
-            = "GetTicketRules" get_ticket_rules in clusters;
+calls! { Registry in registry {
+    heartbeat(HeartbeatRequest) = clusters::api::heartbeat::handle in clusters,
+        audit "heartbeat", public_read No, secrets [];
+    publish(PublishRequest) = uploads::api::publish::handle in clusters,
+        audit "publish", public_read No, secrets [];
+    begin_moves(BeginMovesRequest) = uploads::api::begin_moves::handle in clusters,
+        audit "beginmoves", public_read No, secrets [];
+    poll_copies(PollCopiesRequest) = replication::api::poll_copies::handle in clusters,
+        audit "pollcopies", public_read No, secrets [];
+    poll_folds(PollFoldsRequest) = folds::api::poll in clusters,
+        audit "pollfolds", public_read No, secrets [];
+    read_fold(ReadFoldRequest) = folds::api::read in clusters,
+        audit "readfold", public_read No, secrets [];
+    get_tier_rules(TierRulesRequest) = tiers::api::rules in clusters,
+        audit "gettierrules", public_read No, secrets [];
+    get_ticket_rules(TicketRulesRequest) = access::api::get_ticket_rules::handle in clusters,
+        audit "getticketrules", public_read No, secrets [];
 } }
 
-calls! {
-    Access for AccessService {
-        create_bucket(sharing::CreateBucketRequest) -> wire::Bucket
-            = "CreateBucket" buckets::api::compat::create in changes, retry replayed;
-        delete_bucket(sharing::DeleteBucketRequest) -> sharing::Changed
-            = "DeleteBucket" buckets::api::delete::handle in changes;
-        remove_user(sharing::RemoveUserRequest) -> sharing::Changed
-            = "RemoveUser" access::api::groups::remove_user in changes;
-        create_group(sharing::CreateGroupRequest) -> sharing::Changed
-            = "CreateGroup" access::api::groups::create in changes;
-        delete_group(sharing::DeleteGroupRequest) -> sharing::Changed
-            = "DeleteGroup" access::api::groups::delete in changes;
-        change_members(sharing::ChangeMembersRequest) -> sharing::Changed
-            = "ChangeMembers" access::api::groups::change_members in changes;
-        list_groups(sharing::ListGroupsRequest) -> sharing::ListGroupsReply
-            = "ListGroups" access::api::groups::list in clients;
-        change_grant(sharing::ChangeGrantRequest) -> sharing::Changed
-            = "ChangeGrant" access::api::grants::change in changes, needs change_grant;
-        list_grants(sharing::ListGrantsRequest) -> sharing::ListGrantsReply
-            = "ListGrants" access::api::grants::list in clients;
-        explain(sharing::ExplainRequest) -> sharing::ExplainReply = "Explain" access::api::grants::explain in clients;
-        create_key(sharing::CreateKeyRequest) -> sharing::CreateKeyReply
-            = "CreateKey" access::api::keys::create in changes, retry identified;
-        list_keys(sharing::ListKeysRequest) -> sharing::ListKeysReply = "ListKeys" access::api::keys::list in lookups;
-        revoke_key(sharing::RevokeKeyRequest) -> sharing::Changed = "RevokeKey" access::api::keys::revoke in changes;
-        login_with_key(sharing::LoginWithKeyRequest) -> wire::LoginReply
-            = "LoginWithKey" access::api::keys::login in lookups, then login::delay_refusal;
-        login_anonymously(sharing::LoginAnonymouslyRequest) -> wire::LoginReply
-            = "LoginAnonymously" access::api::public::login in lookups;
-        describe_sso(sharing::DescribeSsoRequest) -> sharing::DescribeSsoReply
-            = "DescribeSso" sso::api::describe in lookups;
-        begin_sso(sharing::BeginSsoRequest) -> sharing::BeginSsoReply = "BeginSso" sso::api::begin in sso_logins;
-        finish_sso(sharing::FinishSsoRequest) -> sharing::FinishSsoReply = "FinishSso" sso::api::finish in sso_logins;
-        list_identities(sharing::ListIdentitiesRequest) -> sharing::ListIdentitiesReply
-            = "ListIdentities" sso::identities::list in clients;
-        relink_user(sharing::RelinkUserRequest) -> sharing::Changed = "RelinkUser" sso::identities::relink in changes;
-        create_share(sharing::CreateShareRequest) -> sharing::Share
-            = "CreateShare" access::api::shares::create in changes, retry replayed;
-        list_shares(sharing::ListSharesRequest) -> sharing::ListSharesReply
-            = "ListShares" access::api::shares::list in clients;
-        list_shares_below(sharing::ListSharesBelowRequest) -> sharing::ListSharesBelowReply
-            = "ListSharesBelow" access::api::shares::list_below in clients;
-        revoke_share(sharing::RevokeShareRequest) -> sharing::Changed
-            = "RevokeShare" access::api::shares::revoke in changes;
-        open_share(sharing::OpenShareRequest) -> sharing::OpenShareReply
-            = "OpenShare" access::api::shares::open in clients, retry identified;
-        save_upload_progress(sharing::SaveUploadProgressRequest) -> sharing::Changed
-            = "SaveUploadProgress" uploads::api::progress::save in changes;
-        load_upload_progress(sharing::LoadUploadProgressRequest) -> sharing::LoadUploadProgressReply
-            = "LoadUploadProgress" uploads::api::progress::load in clients;
-        read_audit(sharing::ReadAuditRequest) -> sharing::ReadAuditReply = "ReadAudit" audit::api::read in clients;
-    }
-}
+calls! { Access in access {
+    create_bucket(CreateBucketRequest) = buckets::api::compat::create in changes,
+        audit "bucket.create", public_read No, secrets [], retry replayed;
+    delete_bucket(DeleteBucketRequest) = buckets::api::delete::handle in changes,
+        audit "bucket.delete", public_read No, secrets [];
+    remove_user(RemoveUserRequest) = access::api::groups::remove_user in changes,
+        audit "user.remove", public_read No, secrets [];
+    create_group(CreateGroupRequest) = access::api::groups::create in changes,
+        audit "group.create", public_read No, secrets [];
+    delete_group(DeleteGroupRequest) = access::api::groups::delete in changes,
+        audit "group.delete", public_read No, secrets [];
+    change_members(ChangeMembersRequest) = access::api::groups::change_members in changes,
+        audit "group.members", public_read No, secrets [];
+    list_groups(ListGroupsRequest) = access::api::groups::list in clients,
+        audit "group.list", public_read No, secrets [];
+    change_grant(ChangeGrantRequest) = access::api::grants::change in changes,
+        audit "grant.change", public_read No, secrets [],
+        needs ENTRY_GRANTS for "shares that belong to a file or directory" if |request| request.kind != 0;
+    list_grants(ListGrantsRequest) = access::api::grants::list in clients,
+        audit "grant.list", public_read Users, secrets [];
+    explain(ExplainRequest) = access::api::grants::explain in clients,
+        audit "grant.explain", public_read Users, secrets [];
+    create_key(CreateKeyRequest) = access::api::keys::create in changes,
+        audit "key.create", public_read No, secrets [secret_access_key], retry identified;
+    list_keys(ListKeysRequest) = access::api::keys::list in lookups,
+        audit "key.list", public_read No, secrets [];
+    revoke_key(RevokeKeyRequest) = access::api::keys::revoke in changes,
+        audit "key.revoke", public_read No, secrets [];
+    login_with_key(LoginWithKeyRequest) = access::api::keys::login in lookups,
+        audit "login", public_read No, secrets [secret_access_key], then access::api::login::delay_refusal;
+    login_anonymously(LoginAnonymouslyRequest) = access::api::public::login in lookups,
+        audit "loginanonymously", public_read No, secrets [];
+    describe_sso(DescribeSsoRequest) = sso::api::describe in lookups,
+        audit "describesso", public_read No, secrets [];
+    begin_sso(BeginSsoRequest) = sso::api::begin in sso_logins,
+        audit "beginsso", public_read No, secrets [];
+    finish_sso(FinishSsoRequest) = sso::api::finish in sso_logins,
+        audit "login", public_read No, secrets [attempt, code];
+    list_identities(ListIdentitiesRequest) = sso::identities::list in clients,
+        audit "user.list", public_read No, secrets [];
+    relink_user(RelinkUserRequest) = sso::identities::relink in changes,
+        audit "user.relink", public_read No, secrets [];
+    create_share(CreateShareRequest) = access::api::shares::create in changes,
+        audit "share.create", public_read No, secrets [password], retry replayed;
+    list_shares(ListSharesRequest) = access::api::shares::list in clients,
+        audit "share.list", public_read No, secrets [];
+    list_shares_below(ListSharesBelowRequest) = access::api::shares::list_below in clients,
+        audit "share.list", public_read No, secrets [];
+    revoke_share(RevokeShareRequest) = access::api::shares::revoke in changes,
+        audit "share.revoke", public_read No, secrets [];
+    open_share(OpenShareRequest) = access::api::shares::open in clients,
+        audit "share.open", public_read No, secrets [secret, password, unlock], retry identified;
+    save_upload_progress(SaveUploadProgressRequest) = uploads::api::progress::save in changes,
+        audit "upload", public_read No, secrets [];
+    load_upload_progress(LoadUploadProgressRequest) = uploads::api::progress::load in clients,
+        audit "upload", public_read No, secrets [];
+    read_audit(ReadAuditRequest) = audit::api::read in clients,
+        audit "audit.read", public_read No, secrets [];
+} }
 
-calls! {
-    Objects for ObjectsService {
-        authenticate(object::AuthenticateRequest) -> object::AuthenticateReply
-            = "Authenticate" objects::api::for_gateways::authenticate in lookups;
-        get_cors_rules(object::GetCorsRulesRequest) -> object::CorsRules
-            = "GetCorsRules" objects::api::for_gateways::cors_rules in lookups;
-        get_bucket_settings(object::GetBucketSettingsRequest) -> object::GetBucketSettingsReply
-            = "GetBucketSettings" objects::api::get::bucket_settings in lookups;
-        get_object(object::GetObjectRequest) -> object::GetObjectReply
-            = "GetObject" objects::api::get::object in lookups;
-        batch_get_object(object::BatchGetObjectRequest) -> object::BatchGetObjectReply
-            = "BatchGetObject" objects::api::get::batch in lookups * weight::batch_get_object;
-        list_objects(object::ListObjectsRequest) -> object::ListObjectsReply
-            = "ListObjects" objects::api::list::objects in clients;
-        list_multipart_uploads(object::ListMultipartUploadsRequest) -> object::ListMultipartUploadsReply
-            = "ListMultipartUploads" objects::api::list::multipart_uploads in clients;
-        list_parts(object::ListPartsRequest) -> object::ListPartsReply
-            = "ListParts" objects::api::list::parts in clients;
-        find_import(object::FindImportRequest) -> object::FindImportReply
-            = "FindImport" objects::api::find_import::handle in lookups, needs find_import;
-        change_objects(object::ChangeObjectsRequest) -> object::ChangeObjectsReply
-            = "ChangeObjects" objects::api::change::handle in changes * weight::change_objects, needs change_objects;
-    }
-}
+calls! { Objects in objects {
+    authenticate(AuthenticateRequest) = objects::api::for_gateways::authenticate in lookups,
+        audit "login", public_read No, secrets [];
+    get_cors_rules(GetCorsRulesRequest) = objects::api::for_gateways::cors_rules in lookups,
+        audit "bucket.list", public_read No, secrets [];
+    get_bucket_settings(GetBucketSettingsRequest) = objects::api::get::bucket_settings in lookups,
+        audit "bucket.list", public_read Anonymous, secrets [];
+    get_object(GetObjectRequest) = objects::api::get::object in lookups,
+        audit "download", public_read Anonymous, secrets [];
+    batch_get_object(BatchGetObjectRequest) = objects::api::get::batch in lookups per items,
+        audit "download", public_read Anonymous, secrets [];
+    list_objects(ListObjectsRequest) = objects::api::list::objects in clients,
+        audit "list", public_read Anonymous, secrets [];
+    list_multipart_uploads(ListMultipartUploadsRequest) = objects::api::list::multipart_uploads in clients,
+        audit "list", public_read No, secrets [];
+    list_parts(ListPartsRequest) = objects::api::list::parts in clients,
+        audit "list", public_read Anonymous, secrets [];
+    find_import(FindImportRequest) = objects::api::find_import::handle in lookups,
+        audit "list", public_read No, secrets [], needs PAST_IMPORTS for "records of imports";
+    change_objects(ChangeObjectsRequest) = objects::api::change::handle in changes per changes,
+        audit "object.change", public_read No, secrets [],
+        needs PAST_IMPORTS for "records of imports" if |request| remembers_imports(&request.changes);
+} }
 
-calls! {
-    Mounts for MountsService {
-        // Takes its permit for lookups only after it has waited for pending changes.
-        lookup(mount::LookupRequest) -> mount::LookupReply = "Lookup" mounts::api::read::lookup in clients;
-        read_directory(mount::ReadDirectoryRequest) -> mount::ReadDirectoryReply
-            = "ReadDirectory" mounts::api::read::directory in clients;
-        get_space(mount::GetSpaceRequest) -> mount::Space = "GetSpace" mounts::api::read::space in lookups;
-        change_files(mount::ChangeFilesRequest) -> mount::ChangeFilesReply
-            = "ChangeFiles" mounts::api::change_files::handle in changes * weight::change_files;
-        // A renewal must not wait behind the mount's own changes.
-        register(mount::RegisterRequest) -> mount::RegisterReply
-            = "Register" mounts::api::register::handle in clients, retry replayed;
-        list_mounts(mount::ListMountsRequest) -> mount::ListMountsReply
-            = "ListMounts" mounts::api::read::mounts in clients;
-        break_lease(mount::BreakLeaseRequest) -> mount::BreakLeaseReply
-            = "BreakLease" mounts::api::register::break_lease in clients;
-        delegate(mount::DelegateRequest) -> mount::DelegateReply = "Delegate" delegations::api::grant in changes;
-        poll_delegations(mount::PollDelegationsRequest) -> mount::PollDelegationsReply
-            = "PollDelegations" delegations::api::poll in polls;
-        return_delegations(mount::ReturnDelegationsRequest) -> mount::ReturnDelegationsReply
-            = "ReturnDelegations" delegations::api::give_back in clients;
-    }
-}
+calls! { Mounts in mounts {
+    // Takes its permit for lookups only after it has waited for pending changes.
+    lookup(LookupRequest) = mounts::api::read::lookup in clients,
+        audit "download", public_read Users, secrets [];
+    read_directory(ReadDirectoryRequest) = mounts::api::read::directory in clients,
+        audit "list", public_read Users, secrets [];
+    get_space(GetSpaceRequest) = mounts::api::read::space in lookups,
+        audit "stat", public_read Users, secrets [];
+    change_files(ChangeFilesRequest) = mounts::api::change_files::handle in changes per changes,
+        audit "mount.change", public_read No, secrets [];
+    // A renewal must not wait behind the mount's own changes.
+    register(RegisterRequest) = mounts::api::register::handle in clients,
+        audit "mount.begin", public_read Users, secrets [], retry replayed;
+    list_mounts(ListMountsRequest) = mounts::api::read::mounts in clients,
+        audit "lease.list", public_read No, secrets [];
+    break_lease(BreakLeaseRequest) = mounts::api::register::break_lease in clients,
+        audit "lease.break", public_read No, secrets [];
+    delegate(DelegateRequest) = delegations::api::grant in changes,
+        audit "mount.delegation", public_read No, secrets [];
+    poll_delegations(PollDelegationsRequest) = delegations::api::poll in polls,
+        audit "mount.delegation", public_read No, secrets [], is_poll true;
+    return_delegations(ReturnDelegationsRequest) = delegations::api::give_back in clients,
+        audit "mount.delegation", public_read No, secrets [];
+} }
 
-calls! {
-    Stores for StoresService {
-        create_store(kv::CreateStoreRequest) -> kv::Store
-            = "CreateStore" stores::api::change::create in changes, retry replayed;
-        update_store(kv::UpdateStoreRequest) -> kv::Store
-            = "UpdateStore" stores::api::change::update in changes, retry replayed;
-        drop_store(kv::DropStoreRequest) -> kv::DropStoreReply = "DropStore" stores::api::change::delete in changes;
-        restore_store(kv::RestoreStoreRequest) -> kv::Store
-            = "RestoreStore" stores::api::change::restore in changes, retry replayed;
-        purge_store(kv::PurgeStoreRequest) -> kv::DropStoreReply = "PurgeStore" stores::api::change::purge in changes;
-        recover_store(kv::RecoverStoreRequest) -> kv::Store
-            = "RecoverStore" stores::api::recover::handle in changes, retry recorded;
-        list_stores(kv::ListStoresRequest) -> kv::ListStoresReply = "ListStores" stores::api::list::handle in clients;
-        open_store(kv::OpenStoreRequest) -> kv::OpenStoreReply = "OpenStore" stores::api::open::handle in lookups;
-    }
-}
+calls! { Stores in kv {
+    create_store(CreateStoreRequest) = stores::api::change::create in changes,
+        audit "kv.create", public_read No, secrets [], retry replayed;
+    update_store(UpdateStoreRequest) = stores::api::change::update in changes,
+        audit "kv.set", public_read No, secrets [], retry replayed;
+    drop_store(DropStoreRequest) = stores::api::change::delete in changes,
+        audit "kv.drop", public_read No, secrets [];
+    restore_store(RestoreStoreRequest) = stores::api::change::restore in changes,
+        audit "kv.restore", public_read No, secrets [], retry replayed;
+    purge_store(PurgeStoreRequest) = stores::api::change::purge in changes,
+        audit "kv.purge", public_read No, secrets [];
+    recover_store(RecoverStoreRequest) = stores::api::recover::handle in changes,
+        audit "kv.recover", public_read No, secrets [], retry recorded;
+    list_stores(ListStoresRequest) = stores::api::list::handle in clients,
+        audit "kv.list", public_read No, secrets [];
+    open_store(OpenStoreRequest) = stores::api::open::handle in lookups,
+        audit "kv.open", public_read No, secrets [];
+} }
 
-calls! {
-    Audit for AuditService {
-        append(audit_log::AppendRequest) -> audit_log::AppendReply = "AppendAudit" audit::api::append in clusters;
-    }
-}
+calls! { Audit in audit {
+    append(AppendRequest) = audit::api::append in clusters,
+        audit "appendaudit", public_read No, secrets [], name "AppendAudit";
+} }
 
-calls! {
-    Replication for ReplicationService {
-        drain_cluster(copies::DrainClusterRequest) -> wire::ReplicationStatus
-            = "DrainCluster" replication::api::admin::drain in clients, retry recorded;
-        limit_replication(copies::LimitReplicationRequest) -> wire::ReplicationStatus
-            = "LimitReplication" replication::api::admin::limit in clients, retry recorded;
-        link_clusters(copies::LinkClustersRequest) -> copies::LinkClustersReply
-            = "LinkClusters" replication::api::admin::link in clients, retry replayed;
-        get_replication(copies::GetReplicationRequest) -> wire::ReplicationStatus
-            = "GetReplication" replication::api::admin::get in clients;
-        list_backlog(copies::ListBacklogRequest) -> copies::ListBacklogReply
-            = "ListBacklog" replication::api::admin::list_backlog in clients;
-    }
-}
+calls! { Replication in replication {
+    drain_cluster(DrainClusterRequest) = replication::api::admin::drain in clients,
+        audit "cluster.drain", public_read No, secrets [], retry recorded unless dry_run;
+    limit_replication(LimitReplicationRequest) = replication::api::admin::limit in clients,
+        audit "replication.limit", public_read No, secrets [], retry recorded;
+    link_clusters(LinkClustersRequest) = replication::api::admin::link in clients,
+        audit "cluster.link", public_read No, secrets [], retry replayed unless dry_run;
+    get_replication(GetReplicationRequest) = replication::api::admin::get in clients,
+        audit "replication.status", public_read No, secrets [];
+    list_backlog(ListBacklogRequest) = replication::api::admin::list_backlog in clients,
+        audit "replication.status", public_read No, secrets [];
+} }
 
-calls! {
-    Buckets for BucketsService {
-        list_bucket_configs(bucket::ListBucketConfigsRequest) -> bucket::ListBucketConfigsReply
-            = "ListBucketConfigs" buckets::api::list::handle in clients;
-        configure_bucket(bucket::ConfigureBucketRequest) -> bucket::ConfigureBucketReply
-            = "ConfigureBucket" buckets::api::configure::handle in changes, retry replayed;
-        list_snapshots(bucket::ListSnapshotsRequest) -> bucket::ListSnapshotsReply
-            = "ListSnapshots" snapshots::api::list in clients;
-        change_snapshot(bucket::ChangeSnapshotRequest) -> bucket::ChangeSnapshotReply
-            = "ChangeSnapshot" snapshots::api::change in changes;
-        diff_snapshots(bucket::DiffSnapshotsRequest) -> bucket::DiffSnapshotsReply
-            = "DiffSnapshots" snapshots::api::diff in clients;
-    }
-}
+calls! { Buckets in buckets {
+    list_bucket_configs(ListBucketConfigsRequest) = buckets::api::list::handle in clients,
+        audit "bucket.list", public_read No, secrets [];
+    configure_bucket(ConfigureBucketRequest) = buckets::api::configure::handle in changes,
+        audit "bucket.set", public_read No, secrets [], retry replayed unless dry_run;
+    list_snapshots(ListSnapshotsRequest) = snapshots::api::list in clients,
+        audit "snapshot.list", public_read No, secrets [];
+    change_snapshot(ChangeSnapshotRequest) = snapshots::api::change in changes,
+        audit "snapshot.change", public_read No, secrets [];
+    diff_snapshots(DiffSnapshotsRequest) = snapshots::api::diff in clients,
+        audit "snapshot.diff", public_read No, secrets [];
+} }
 
-calls! {
-    Changes for ChangesService {
-        watch(feed::WatchRequest) -> feed::WatchReply = "Watch" changes::api::watch in watches;
-    }
-}
+calls! { Changes in changes {
+    watch(WatchRequest) = changes::api::watch in watches,
+        audit "watch", public_read No, secrets [], is_poll true;
+} }
 
-calls! {
-    Tiers for TiersService {
-        change_tiers(tier::ChangeTiersRequest) -> tier::ChangeTiersReply
-            = "ChangeTiers" tiers::api::change in clients, retry replayed;
-        list_tiers(tier::ListTiersRequest) -> tier::ListTiersReply = "ListTiers" tiers::api::list in clients;
-    }
-}
+calls! { Tiers in tier {
+    change_tiers(ChangeTiersRequest) = tiers::api::change in clients,
+        audit "tier.change", public_read No, secrets (identity::of_tier_change), retry replayed unless dry_run;
+    list_tiers(ListTiersRequest) = tiers::api::list in clients,
+        audit "tier.list", public_read No, secrets [];
+} }
 
-calls! {
-    Backups for BackupsService {
-        read_snapshot(backup::ReadSnapshotRequest) -> backup::SnapshotPiece
-            = "ReadSnapshot" backups::api::backup::read in clients;
-        record_backup(backup::RecordBackupRequest) -> backup::RecordBackupReply
-            = "RecordBackup" backups::api::backup::record in clients;
-        list_backups(backup::ListBackupsRequest) -> backup::ListBackupsReply
-            = "ListBackups" backups::api::backup::list in clients;
-        reconcile(backup::ReconcileRequest) -> backup::ReconcileReply
-            = "Reconcile" backups::api::reconcile::reconcile in clients;
-        confirm_recovery(backup::ConfirmRecoveryRequest) -> backup::ConfirmRecoveryReply
-            = "ConfirmRecovery" backups::api::reconcile::confirm in clients, retry identified;
-    }
-}
+calls! { Backups in backup {
+    read_snapshot(ReadSnapshotRequest) = backups::api::backup::read in clients,
+        audit "backup.read", public_read No, secrets [];
+    record_backup(RecordBackupRequest) = backups::api::backup::record in clients,
+        audit "backup.create", public_read No, secrets [];
+    list_backups(ListBackupsRequest) = backups::api::backup::list in clients,
+        audit "backup.list", public_read No, secrets [];
+    reconcile(ReconcileRequest) = backups::api::reconcile::reconcile in clients,
+        audit "backup.report", public_read No, secrets [];
+    confirm_recovery(ConfirmRecoveryRequest) = backups::api::reconcile::confirm in clients,
+        audit "backup.confirm", public_read No, secrets [], retry identified;
+} }
 
-calls! {
-    Losses for LossesService {
-        list_references(loss::ListReferencesRequest) -> loss::ListReferencesReply
-            = "ListReferences" crate::losses::api::list::handle in clients;
-        write_off(loss::WriteOffRequest) -> loss::WriteOffReply
-            = "WriteOff" crate::losses::api::write_off::handle in clients, retry replayed;
-    }
-}
+calls! { Losses in loss {
+    list_references(ListReferencesRequest) = losses::api::list::handle in clients,
+        audit "heal.status", public_read No, secrets [];
+    write_off(WriteOffRequest) = losses::api::write_off::handle in clients,
+        audit "heal.write-off", public_read No, secrets [], retry replayed;
+} }
 
-calls! {
-    Gateways for GatewaysService {
-        heartbeat(gateway::HeartbeatRequest) -> gateway::HeartbeatReply
-            = "GatewayHeartbeat" gateways::heartbeat in lookups;
-        locate(gateway::LocateRequest) -> gateway::LocateReply = "LocateGateway" gateways::locate in lookups;
-    }
-}
+calls! { Gateways in gateway {
+    heartbeat(HeartbeatRequest) = status::api::gateways::heartbeat in lookups,
+        audit "gatewayheartbeat", public_read No, secrets [], name "GatewayHeartbeat";
+    locate(LocateRequest) = status::api::gateways::locate in lookups,
+        audit "status", public_read No, secrets [], name "LocateGateway";
+} }
 
-calls! {
-    Webhooks for WebhooksService {
-        change_webhook(webhook::ChangeWebhookRequest) -> webhook::ChangeWebhookReply
-            = "ChangeWebhook" webhooks::api::change in clients, retry replayed;
-        list_webhooks(webhook::ListWebhooksRequest) -> webhook::ListWebhooksReply
-            = "ListWebhooks" webhooks::api::list in clients;
-    }
-}
+calls! { Webhooks in webhooks {
+    change_webhook(ChangeWebhookRequest) = webhooks::api::change in clients,
+        audit "webhook.change", public_read No, secrets (identity::of_webhook_change), retry replayed unless dry_run;
+    list_webhooks(ListWebhooksRequest) = webhooks::api::list in clients,
+        audit "webhook.list", public_read No, secrets [];
+} }
 
-calls! {
-    Machines for MachinesService {
-        set_authority(machines::SetAuthorityRequest) -> machines::SetAuthorityReply
-            = "SetAuthority" enrollment::api::authority::set in clients, retry replayed;
-        get_authority(machines::GetAuthorityRequest) -> machines::Authority
-            = "GetAuthority" enrollment::api::authority::get in clients;
-        invite(machines::InviteRequest) -> machines::InviteReply
-            = "Invite" enrollment::api::admin::invite in clients, retry replayed;
-        join_machine(machines::JoinMachineRequest) -> machines::Membership
-            = "JoinMachine" enrollment::api::join::handle in clients;
-        check_in(machines::CheckInRequest) -> machines::CheckInReply
-            = "CheckIn" enrollment::api::check_in::handle in clients;
-        login_machine(machines::LoginMachineRequest) -> wire::LoginReply
-            = "LoginMachine" enrollment::api::login::handle in clients;
-        remove_machine(machines::RemoveMachineRequest) -> machines::RemoveMachineReply
-            = "RemoveMachine" enrollment::api::admin::remove in clients, retry replayed;
-        list_invitations(machines::ListInvitationsRequest) -> machines::ListInvitationsReply
-            = "ListInvitations" enrollment::api::admin::list_invitations in clients;
-        withdraw_invitation(machines::WithdrawInvitationRequest) -> machines::WithdrawInvitationReply
-            = "WithdrawInvitation" enrollment::api::admin::withdraw in clients, retry replayed;
-        get_settings(machines::GetSettingsRequest) -> machines::GetSettingsReply
-            = "GetSettings" enrollment::api::settings::get in clients;
-        change_setting(machines::ChangeSettingRequest) -> machines::ChangeSettingReply
-            = "ChangeSetting" enrollment::api::settings::change in clients, retry replayed;
-        get_own_settings(machines::GetOwnSettingsRequest) -> machines::GetOwnSettingsReply
-            = "GetOwnSettings" enrollment::api::settings::get_own in clients;
-    }
-}
+calls! { Machines in machines {
+    // A private key cannot be guessed from its digest.
+    set_authority(SetAuthorityRequest) = enrollment::api::authority::set in clients,
+        audit "ca.upload", public_read No, secrets [], retry replayed;
+    get_authority(GetAuthorityRequest) = enrollment::api::authority::get in clients,
+        audit "ca.download", public_read No, secrets [];
+    invite(InviteRequest) = enrollment::api::admin::invite in clients,
+        audit "machine.invite", public_read No, secrets [], retry replayed;
+    // The secrets of invitations and machines are random, so they cannot be guessed from a digest.
+    join_machine(JoinMachineRequest) = enrollment::api::join::handle in clients,
+        audit "joinmachine", public_read No, secrets [];
+    check_in(CheckInRequest) = enrollment::api::check_in::handle in clients,
+        audit "checkin", public_read No, secrets [];
+    login_machine(LoginMachineRequest) = enrollment::api::login::handle in clients,
+        audit "login", public_read No, secrets [];
+    remove_machine(RemoveMachineRequest) = enrollment::api::admin::remove in clients,
+        audit "machine.remove", public_read No, secrets [], retry replayed;
+    list_invitations(ListInvitationsRequest) = enrollment::api::admin::list_invitations in clients,
+        audit "machine.invitations", public_read No, secrets [];
+    withdraw_invitation(WithdrawInvitationRequest) = enrollment::api::admin::withdraw in clients,
+        audit "machine.withdraw", public_read No, secrets [], retry replayed;
+    get_settings(GetSettingsRequest) = enrollment::api::settings::get in clients,
+        audit "config.get", public_read No, secrets [];
+    // The table of settings has the value itself, so it is no secret.
+    change_setting(ChangeSettingRequest) = enrollment::api::settings::change in clients,
+        audit "config.set", public_read No, secrets [], retry replayed;
+    get_own_settings(GetOwnSettingsRequest) = enrollment::api::settings::get_own in clients,
+        audit "config.get", public_read No, secrets [];
+} }

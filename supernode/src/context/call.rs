@@ -29,6 +29,7 @@ use tonic::metadata::MetadataMap;
 use crate::context::names_group::reply_body;
 use crate::context::parking::{self, Awaited};
 use crate::context::request_key::{Replies, RequestKey};
+use crate::context::row::Row;
 use crate::context::trail::Trail;
 use crate::context::{Context, affiliation, convert};
 use crate::model::clusters::cluster::Cluster;
@@ -39,8 +40,7 @@ use crate::model::requests;
 #[derive(Clone, Debug)]
 pub(crate) struct Call {
     pub(crate) context: Arc<Context>,
-    /// The name of the RPC.
-    pub(crate) name: &'static str,
+    pub(super) row: &'static Row,
     /// The token after `Bearer`; empty if the request has none.
     pub(crate) token: String,
     pub(crate) key: Option<RequestKey>,
@@ -51,10 +51,15 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    fn from_request<Q>(context: &Arc<Context>, trail: &Arc<Trail>, request: &Request<Q>) -> Result<Self, RpcError> {
+    fn from_request<Q>(
+        context: &Arc<Context>,
+        row: &'static Row,
+        trail: &Arc<Trail>,
+        request: &Request<Q>,
+    ) -> Result<Self, RpcError> {
         Ok(Self {
             context: Arc::clone(context),
-            name: trail.call,
+            row,
             token: token(request.metadata()),
             key: key(request.metadata())?,
             replies: Replies::default(),
@@ -210,11 +215,11 @@ impl Call {
     }
 }
 
-/// Serves one call named `name` with `handle`, after `lane` has admitted it.
+/// Serves one call of the RPC `row` with `handle`, after `lane` has admitted it.
 pub(crate) fn serve<'a, Q, R, H, F>(
     context: &'a Arc<Context>,
     lane: &'a Admission,
-    name: &'static str,
+    row: &'static Row,
     request: Request<Q>,
     handle: H,
 ) -> Answer<'a, R>
@@ -228,14 +233,15 @@ where
     // calls renew or lift the fence.
     let fence = if std::ptr::eq(lane, &context.clusters) { Ok(()) } else { context.conflicts.check_fence() };
     let peer = Peer::of(&request).and_then(|peer| peer.address().parse().ok());
-    let trail = Arc::new(Trail::new(context, name, peer));
-    let call = fence.and_then(|()| Call::from_request(context, &trail, &request)).inspect(Call::attribute_forwarded);
+    let trail = Arc::new(Trail::new(context, row.action, peer));
+    let call =
+        fence.and_then(|()| Call::from_request(context, row, &trail, &request)).inspect(Call::attribute_forwarded);
     let sender = Peer::of(&request).map(Peer::holder);
     let arrived = context.clock.now();
     let of_handler = Arc::clone(&trail);
     let handler =
         |request| async move { handle(call?, request).await.inspect_err(|error| of_handler.record_if_denied(error)) };
-    let answer = context.dispatcher.serve(lane, name, request, handler);
+    let answer = context.dispatcher.serve(lane, row.name, request, handler);
     Box::pin(async move {
         let mut answer = answer.await;
         // The request holds no permit of its lane during these waits.

@@ -18,6 +18,7 @@ use rusqlite::Connection;
 
 use crate::context::call::Call;
 use crate::context::names_group::reply_body;
+use crate::context::row::PublicRead;
 use crate::context::{Context, convert};
 use crate::core::delegation::demand::Conflicts;
 use crate::core::key_id::{AccessKeyId, password_login};
@@ -28,24 +29,6 @@ use crate::model::access::user::{self, TokenHolder, User};
 use crate::model::error::{ApplyError, split_refusal};
 use crate::model::names::entry::Entry;
 use crate::model::requests::stored_reply;
-
-/// The calls that accept the token of anonymous callers. All other calls refuse it.
-const ANONYMOUS_CALLS: [&str; 12] = [
-    "GetObject",
-    "BatchGetObject",
-    "ListObjects",
-    "ListParts",
-    "GetBucketSettings",
-    "Resolve",
-    "BatchResolve",
-    "Stat",
-    "BatchStat",
-    "List",
-    "WhoAmI",
-    "ReportCacheUse",
-];
-/// The further calls in which grants to everyone count for a user.
-const PUBLIC_CALLS: [&str; 7] = ["Search", "ListGrants", "Explain", "Register", "Lookup", "ReadDirectory", "GetSpace"];
 
 /// The items of a request, each with its result or its refusal.
 type ItemResults<Q, R> = Vec<(Q, Result<R, Refusal>)>;
@@ -95,8 +78,8 @@ impl LoginSession {
                 }
                 call.trail.identify(&named.user, AccessKeyId::of_login(body.login_id));
                 let expires = ClusterTime::from_millis(body.expires_millis);
-                let admits_anonymous = ANONYMOUS_CALLS.contains(&call.name);
-                let public = context.config.public_read && (admits_anonymous || PUBLIC_CALLS.contains(&call.name));
+                let admits_anonymous = call.row.public_read == PublicRead::Anonymous;
+                let public = context.config.public_read && call.row.public_read != PublicRead::No;
                 let session = Self { principal: body.principal(), expires, public };
                 // Anonymous callers commit nothing, so they do not count as active users.
                 if session.is_anonymous() {
@@ -105,8 +88,7 @@ impl LoginSession {
                 if call.is_unauthenticated() && context.read_lagging(move |tables| session.user(tables)).await.is_ok() {
                     call.mark_authenticated(session.user_id());
                 }
-                // Idle mounts and watchers keep polling.
-                if !matches!(call.name, "PollDelegations" | "Watch") {
+                if !call.row.is_poll {
                     context.changes.set_contended(context.active_users.record(session.user_id(), context.clock.now()));
                 }
                 Ok(session)

@@ -12,7 +12,6 @@ mod downgrade;
 pub(crate) mod encryption_rule;
 pub(crate) mod encryption_status;
 pub(crate) mod identity;
-pub(crate) mod keyed;
 pub(crate) mod login_session;
 pub(crate) mod master_key;
 pub(crate) mod memory;
@@ -22,6 +21,7 @@ pub(crate) mod proposal_clock;
 pub(crate) mod recalls;
 pub(crate) mod request_key;
 pub(crate) mod retries;
+pub(crate) mod row;
 mod scans;
 pub(crate) mod trail;
 

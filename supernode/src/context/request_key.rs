@@ -32,7 +32,12 @@ impl RequestKey {
 
     /// Builds the deduplication record for `command` of `principal`.
     pub(crate) fn dedupe(self, principal: Principal, command: &Command) -> log::Dedupe {
-        log::Dedupe { command_digest: fingerprint::of_request(command), ..self.dedupe_request(principal) }
+        let command_digest = fingerprint::of_request(command);
+        assert!(
+            !command_digest.is_empty() || self.request_digest.is_some(),
+            "the row needs `retry replayed` or `retry identified`"
+        );
+        log::Dedupe { command_digest, ..self.dedupe_request(principal) }
     }
 
     /// Like [`RequestKey::dedupe`], before the command is known.

@@ -1,7 +1,7 @@
 //! Gives a retry the reply of the attempt that was applied (P4), whatever its handler finds in the current state.
 //!
-//! A handler that only converts its request to a command, and the command's reply back, needs nothing from this file.
-//! For the others, the table in `api/mod.rs` names one of three wrappers:
+//! The row of an RPC in `api/mod.rs` names one of three wrappers. It needs none if its handler only converts the
+//! request to a command that `core/fingerprint.rs` lists, and the command's reply back.
 //!
 //! | wrapper | for a request that | its reply is stored |
 //! |---|---|---|
@@ -14,6 +14,7 @@ use std::sync::Arc;
 use common::error::Kind;
 use prost::Message;
 use prost::bytes::Bytes;
+use proto::control::Rpc;
 use proto::error::RpcError;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -21,13 +22,23 @@ use proto::names_log::v1::reply::Body as Reply;
 use rusqlite::Connection;
 
 use crate::context::call::Call;
-use crate::context::keyed::Keyed;
 use crate::context::login_session::LoginSession;
 use crate::context::names_group::{reply_body, unexpected_reply};
 use crate::context::request_key::{Replies, RequestKey};
 use crate::core::fingerprint;
 use crate::core::key_id::derive_idempotency_key;
 use crate::model::requests;
+
+/// The bytes that identify a request under its idempotency key. Each row in `api/mod.rs` implements this.
+pub(crate) trait Keyed: Rpc {
+    /// An encoding that is the same in each attempt. It omits secrets, which its stored digest would help to guess.
+    fn identity(&self) -> Bytes;
+
+    /// Nothing is stored for a dry run.
+    fn is_dry_run(&self) -> bool {
+        false
+    }
+}
 
 /// Runs `handle` with a key that identifies the request, and not its command.
 pub(crate) fn identified<Q: Keyed, F>(call: Call, request: Q, handle: impl FnOnce(Call, Q) -> F) -> F {

@@ -22,8 +22,7 @@ use crate::model::audit::audit_log;
 #[derive(Clone, Debug)]
 pub(crate) struct Trail {
     context: Arc<Context>,
-    /// The name of the RPC.
-    pub(crate) call: &'static str,
+    action: &'static str,
     peer: Option<SocketAddr>,
     /// Replaces the id of the call's trace.
     request_id: Option<RequestId>,
@@ -41,8 +40,8 @@ struct State {
 }
 
 impl Trail {
-    pub(crate) fn new(context: &Arc<Context>, call: &'static str, peer: Option<SocketAddr>) -> Self {
-        Self { context: Arc::clone(context), call, peer, request_id: None, state: Arc::default() }
+    pub(crate) fn new(context: &Arc<Context>, action: &'static str, peer: Option<SocketAddr>) -> Self {
+        Self { context: Arc::clone(context), action, peer, request_id: None, state: Arc::default() }
     }
 
     /// The trail of one item of a batch, whose records get the item's `request_id`.
@@ -68,7 +67,7 @@ impl Trail {
     fn complete(&self, record: Record) -> Option<Record> {
         let (user, key) = self.state.lock().identity.clone()?;
         let access_key_id = key.map(|key| key.to_string()).unwrap_or_default();
-        Some(Record { source: Some(self.source()), user, access_key_id, action: action(self.call), ..record })
+        Some(Record { source: Some(self.source()), user, access_key_id, action: self.action.to_owned(), ..record })
     }
 
     /// Queues `record`. The reply waits for it in [`Trail::wait_for_commit`].
@@ -169,96 +168,4 @@ impl Trail {
 
 fn busy_error() -> RpcError {
     Refusal::new(Kind::Busy, ErrorCode::Busy, "this request is audited, and the audit log is busy").into()
-}
-
-/// Returns the audit action name for an RPC, spelled as in `machine/describe.rs`.
-fn action(call: &str) -> String {
-    let action = match call {
-        "LoginWithKey" | "Authenticate" | "FinishSso" | "LoginMachine" => "login",
-        "Resolve" | "BatchResolve" | "GetObject" | "BatchGetObject" | "Lookup" => "download",
-        "OpenUpload" | "BatchOpenUpload" | "PutFiles" | "GetUpload" | "AbortUpload" => "upload",
-        "BatchStat" | "GetSpace" | "ForecastTrash" => "stat",
-        "ListObjects" | "ListMultipartUploads" | "ListParts" | "FindImport" | "ReadDirectory" => "list",
-        "GetBucketSettings" | "GetCorsRules" => "bucket.list",
-        "ChangeObjects" => "object.change",
-        "ChangeFiles" => "mount.change",
-        "Register" => "mount.begin",
-        "Delegate" | "PollDelegations" | "ReturnDelegations" => "mount.delegation",
-        "ListMounts" => "lease.list",
-        "BreakLease" => "lease.break",
-        "BatchDelete" => "delete",
-        "MakeDirectory" => "mkdir",
-        "Rename" => "move",
-        "ListTrash" => "trash.list",
-        "RestoreTrash" => "trash.restore",
-        "EmptyTrash" => "trash.empty",
-        "CreateUser" => "user.add",
-        "RemoveUser" => "user.remove",
-        "RelinkUser" => "user.relink",
-        "ListUsers" | "ListIdentities" => "user.list",
-        "SetPassword" => "user.password",
-        "SetUserEnabled" => "user.enable",
-        "SetRole" => "user.role",
-        "SetQuota" => "user.quota",
-        "CreateBucket" => "bucket.create",
-        "ConfigureBucket" | "SetBucket" => "bucket.set",
-        "ListSnapshots" => "snapshot.list",
-        "DiffSnapshots" => "snapshot.diff",
-        "ChangeSnapshot" => "snapshot.change",
-        "DeleteBucket" => "bucket.delete",
-        "ListBuckets" | "ListBucketConfigs" => "bucket.list",
-        "CreateGroup" => "group.create",
-        "DeleteGroup" => "group.delete",
-        "ChangeMembers" => "group.members",
-        "ListGroups" => "group.list",
-        "ChangeGrant" => "grant.change",
-        "ListGrants" => "grant.list",
-        "Explain" => "grant.explain",
-        "CreateKey" => "key.create",
-        "RevokeKey" => "key.revoke",
-        "ListKeys" => "key.list",
-        "CreateShare" => "share.create",
-        "ListShares" | "ListSharesBelow" => "share.list",
-        "RevokeShare" => "share.revoke",
-        "OpenShare" => "share.open",
-        "SaveUploadProgress" | "LoadUploadProgress" => "upload",
-        "CreateStore" => "kv.create",
-        "UpdateStore" => "kv.set",
-        "RecoverStore" => "kv.recover",
-        "DropStore" => "kv.drop",
-        "RestoreStore" => "kv.restore",
-        "PurgeStore" => "kv.purge",
-        "ListStores" => "kv.list",
-        "OpenStore" => "kv.open",
-        "ReadSnapshot" => "backup.read",
-        "RecordBackup" => "backup.create",
-        "ListBackups" => "backup.list",
-        "Reconcile" => "backup.report",
-        "ConfirmRecovery" => "backup.confirm",
-        "ListReferences" => "heal.status",
-        "WriteOff" => "heal.write-off",
-        "ReadAudit" => "audit.read",
-        "RetireCluster" => "cluster.retire",
-        "DrainCluster" => "cluster.drain",
-        "LinkClusters" => "cluster.link",
-        "LimitReplication" => "replication.limit",
-        "GetReplication" | "ListBacklog" => "replication.status",
-        "ChangeTiers" => "tier.change",
-        "ListTiers" => "tier.list",
-        "ChangeWebhook" => "webhook.change",
-        "ListWebhooks" => "webhook.list",
-        "SetRepair" => "cluster.repair",
-        "LocateGateway" => "status",
-        "OrderNode" => "node.order",
-        "SetAuthority" => "ca.upload",
-        "GetAuthority" => "ca.download",
-        "Invite" => "machine.invite",
-        "RemoveMachine" => "machine.remove",
-        "ListInvitations" => "machine.invitations",
-        "WithdrawInvitation" => "machine.withdraw",
-        "GetSettings" | "GetOwnSettings" => "config.get",
-        "ChangeSetting" => "config.set",
-        other => other,
-    };
-    action.to_ascii_lowercase()
 }

@@ -12,7 +12,8 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
 
-/// The digest of a request other than an upload.
+/// The digest of the command of a request other than an upload. The list of commands is closed. Any other command has
+/// an empty digest, so a wrapper of `context/retries.rs` must identify its request by [`of_rpc`].
 pub(crate) fn of_request(body: &Command) -> Bytes {
     let mut body = body.clone();
     match &mut body {
@@ -104,7 +105,8 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
                 _ => {}
             }
         }
-        _ => {}
+        Command::EmptyTrash(_) | Command::ChangeMachines(_) => {}
+        _ => return Bytes::new(),
     }
     let command = log::Command { body: Some(body), ..log::Command::default() };
     digest(&command)

@@ -4,7 +4,7 @@
 //!
 //! | question | answered in |
 //! |---|---|
-//! | May this request be served? | `api/gate.rs` |
+//! | May this request be served? | the clause `needs` of its row in `api/mod.rs` |
 //! | May this command be applied? | `machine/command_level.rs` |
 //! | Which fields of a command can every member read? | `context/downgrade.rs` |
 //! | Does this table exist? | `model/upgrade/added.rs`, beside each table's queries |

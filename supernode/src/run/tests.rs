@@ -24,6 +24,7 @@ use tokio::sync::oneshot;
 use tonic::{Request, Status};
 
 use super::*;
+use crate::api::Service;
 
 const PASSWORD: &str = "correct horse";
 
@@ -83,7 +84,7 @@ impl Supernode {
     }
 
     async fn log_in(context: Arc<Context>) -> Self {
-        let names = NamesService(Arc::clone(&context));
+        let names = Service(Arc::clone(&context));
         let login = || wire::LoginRequest { user: "root".to_owned(), password: PASSWORD.to_owned() };
         let reply = eventually("login", async || names.login(Request::new(login())).await).await;
         eventually("the latest level", async || context.is_upgraded()).await;
@@ -97,7 +98,7 @@ impl Supernode {
     }
 
     async fn create(&self, directory: Directory) {
-        let mounts = MountsService(Arc::clone(&self.context));
+        let mounts = Service(Arc::clone(&self.context));
         let place = |directory, name: &str| Some(mount::Place { directory, name: name.to_owned() });
         let lookup = mount::LookupRequest { place: place(ROOT_NUMBER, "root"), ..Default::default() };
         let bucket = mounts.lookup(self.request(lookup)).await.unwrap().into_inner().node.unwrap().inode.unwrap();
@@ -143,14 +144,14 @@ impl Supernode {
     async fn is_found(&self, mount_id: u64, name: &str) -> bool {
         let place = Some(mount::Place { directory: SMALL.number, name: name.to_owned() });
         let request = self.request(mount::LookupRequest { place, mount_id, ..Default::default() });
-        let mounts = MountsService(Arc::clone(&self.context));
+        let mounts = Service(Arc::clone(&self.context));
         mounts.lookup(request).await.unwrap().into_inner().node.is_some()
     }
 
     /// Whether a listing of [`SMALL`] has `name`.
     async fn is_listed(&self, mount_id: u64, name: &str) -> bool {
         let request = mount::ReadDirectoryRequest { directory: SMALL.number, mount_id, ..Default::default() };
-        let mounts = MountsService(Arc::clone(&self.context));
+        let mounts = Service(Arc::clone(&self.context));
         let nodes = mounts.read_directory(self.request(request)).await.unwrap().into_inner().nodes;
         nodes.into_iter().filter_map(|node| node.entry).any(|entry| entry.path.ends_with(name))
     }
@@ -172,7 +173,7 @@ impl Supernode {
 
     /// Returns the number of entries.
     async fn list(&self, listing: Listing, directory: Directory) -> Result<usize, Status> {
-        let names = NamesService(Arc::clone(&self.context));
+        let names = Service(Arc::clone(&self.context));
         let path = format!("/root/{}", directory.name);
         let flat = wire::ListRequest { path: path.clone(), ..Default::default() };
         let list = |request| names.list(self.request(request)).map_ok(|reply| reply.get_ref().entries.len());
@@ -186,12 +187,12 @@ impl Supernode {
             Listing::S3 => {
                 let prefix = format!("{}/", directory.name);
                 let request = ListObjectsRequest { bucket: "root".into(), prefix, limit: 1000, ..Default::default() };
-                let objects = ObjectsService(Arc::clone(&self.context));
+                let objects = Service(Arc::clone(&self.context));
                 Ok(objects.list_objects(self.request(request)).await?.get_ref().objects.len())
             }
             Listing::Mount => {
                 let request = mount::ReadDirectoryRequest { directory: directory.number, ..Default::default() };
-                let mounts = MountsService(Arc::clone(&self.context));
+                let mounts = Service(Arc::clone(&self.context));
                 Ok(mounts.read_directory(self.request(request)).await?.get_ref().nodes.len())
             }
         }
@@ -224,7 +225,7 @@ async fn small_listing_does_not_wait_for_large_ones_of_any_user() {
                 () = eventually("the large listing to wait", async || lane.queued() == 1) => {}
             }
             assert_eq!(supernode.list(listing, SMALL).await.unwrap(), SMALL.files, "{listing:?}");
-            NamesService(Arc::clone(&context)).status(supernode.request(wire::StatusRequest::default())).await.unwrap();
+            Service(Arc::clone(&context)).status(supernode.request(wire::StatusRequest::default())).await.unwrap();
             assert_eq!(lane.queued(), 1, "{listing:?}");
             drop(running);
             assert_eq!(large.await.unwrap(), LARGE.files, "{listing:?}");
