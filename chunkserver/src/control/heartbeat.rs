@@ -270,7 +270,6 @@ fn request(beat: &HeartbeatSender, unreported: &PendingReports) -> wire::Heartbe
         unreadable_objects: std::mem::take(&mut *beat.cluster.unreadable_objects.lock()).numbers(),
         encrypted: beat.cluster.group.master_keys().is_some(),
         kv: beat.kv.as_ref().and_then(|kv| kv.report()),
-        epoch_seen: beat.store.epoch().get(),
         dropped_replicas: id_list::encode(dropped.into_iter().map(ReplicaId::to_bytes)),
         suspect_replicas: id_list::encode(suspect.map(|replica| replica.to_bytes())),
         verified_replicas: id_list::encode(beat.orders.unreported_verifications().into_iter().map(ReplicaId::to_bytes)),

@@ -101,8 +101,6 @@ async fn get_route(
         chunk_count,
         chunks,
         cluster_id: overlay.cluster.cluster_id().bytes().to_vec().into(),
-        // The grants expire when the ticket does.
-        grants_expire_in_millis: 0,
     };
     Ok(wire::GetRouteReply { manifest: Some(manifest), sources })
 }

@@ -59,7 +59,6 @@ pub(super) async fn get_manifest(
         at += 1;
     }
     let row = &page.version;
-    let lifetime = cluster.config.timings.grant_lifetime;
     Ok(wire::GetManifestReply {
         version: request.version,
         size: row.size,
@@ -68,7 +67,6 @@ pub(super) async fn get_manifest(
         chunk_count: row.chunk_count,
         chunks,
         shares_chunks: true,
-        grants_expire_in_millis: lifetime.as_millis(),
         cluster_id: cluster.cluster_id().bytes().to_vec().into(),
     })
 }

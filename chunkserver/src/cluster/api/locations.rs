@@ -97,7 +97,6 @@ impl<'a> Locator<'a> {
             wire::ReplicaLocation {
                 grant: CacheRead::decode_grant(self.grant(stored, node.node)).into(),
                 from_tier: true,
-                decodes: true,
                 ..node_location(node, wire::ReplicaState::Stored)
             }
         });

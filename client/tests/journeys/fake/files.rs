@@ -172,7 +172,6 @@ fn locate(world: &World, state: &mut State, receipt: &Receipt) -> ChunkLocation 
     let mut replica = |node: u64, decodes| ReplicaLocation {
         unresponsive: false,
         from_tier: decodes,
-        decodes,
         node_id: node,
         disk_id: vec![node as u8; 16].into(),
         data: world.nodes.get().unwrap()[node as usize - 1].address.clone(),
@@ -220,7 +219,6 @@ fn manifest(world: &World, state: &mut State, asked: &GetManifestRequest) -> Res
         chunk_bytes: state.chunk_bytes,
         chunk_count: version.receipts.len() as u32,
         chunks,
-        grants_expire_in_millis: 60_000,
         cluster_id: state.cluster.bytes().to_vec().into(),
     };
     if let Some(lie) = state.manifest_lie {

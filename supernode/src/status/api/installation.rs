@@ -295,7 +295,6 @@ pub(crate) fn group_status(context: &Context) -> wire::GroupStatus {
     // A leader without a quorum cannot commit anything, so it is not reported as leader.
     let leader = status.leader.as_ref().filter(|_| context.group.sees_quorum());
     wire::GroupStatus {
-        group_id: status.cluster_id.bytes().to_vec().into(),
         term: status.term,
         leader_node_id: leader.map(|leader| leader.node_id.get()),
         members: status.members.iter().map(member).collect(),
