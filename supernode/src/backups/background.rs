@@ -88,7 +88,8 @@ async fn open_writer(context: &Context) -> Result<Option<Writer>, RpcError> {
 }
 
 async fn write(context: &Context) -> Result<(), RpcError> {
-    let (schedule, host) = (&context.config.backup, &context.config.host);
+    let schedule = &context.config.backup;
+    let host = &context.config.host;
     let clusters = context.active_clusters().await?.into_iter().map(|cluster| cluster.name).collect();
     let stores = context.kv_stores().await?.into_iter().map(|store| (store.name, store.shards)).collect();
     let Some(writer) = Box::pin(open_writer(context)).await? else {
@@ -134,12 +135,14 @@ async fn write(context: &Context) -> Result<(), RpcError> {
 }
 
 async fn copy_to_tier(context: &Context, backup: &stored::Backup) -> Result<(), RpcError> {
-    let (name, keep) = (context.config.backup.tier.clone(), context.config.backup.keep as usize);
+    let name = context.config.backup.tier.clone();
+    let keep = context.config.backup.keep as usize;
     let found = context.read_local(move |tables| Ok(tier_table::by_name(tables, &name)?)).await?;
     let found =
         found.ok_or_else(|| RpcError::new(Kind::NotFound, ErrorCode::TierNotFound, "the tier does not exist"))?;
     let bucket = Buckets::open(&found.location.0, &context.clock, TIER_TIMEOUT)?.primary;
-    let (id, group) = (found.id, context.backup_group());
+    let id = found.id;
+    let group = context.backup_group();
     let rebuilt = context.read_local(move |tables| Ok(tier_ownership::rebuilt_groups(tables, id)?)).await?;
     if rebuilt.iter().any(|(group, _)| *group == tier_ownership::SUPERNODES) {
         tracing::warn!(tier = found.name, "the backup is not copied, because the tier is read-only");

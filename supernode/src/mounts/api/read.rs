@@ -58,12 +58,13 @@ pub(crate) async fn directory(
 ) -> Result<wire::ReadDirectoryReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
     let limits = &call.context.config.limits;
-    let (rows_max, clock) = (limits.page_rows_max, call.context.clock.clone());
+    let rows_max = limits.page_rows_max;
+    let clock = call.context.clock.clone();
     let nodes_max = limits.page_entries_max.min(PAGE_NODES_MAX) as usize;
     let viewer = request.mount_id;
     let read = call.read_directory(move |tables| {
-        let page = (nodes_max, Budget::from_now(rows_max, &clock));
-        nodes::read_directory(tables, session.caller(tables)?, &request, page)
+        let budget = Budget::from_now(rows_max, &clock);
+        nodes::read_directory(tables, session.caller(tables)?, &request, nodes_max, budget)
     });
     call.context.read_for_mount(viewer, Box::pin(read)).await
 }
@@ -71,7 +72,8 @@ pub(crate) async fn directory(
 pub(crate) async fn space(call: Call, request: wire::GetSpaceRequest) -> Result<wire::Space, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
     let context = &call.context;
-    let (now, entries_max) = (context.now(), context.entries_per_user_max);
+    let now = context.now();
+    let entries_max = context.entries_per_user_max;
     let allowance = call
         .read(move |tables| {
             let at = ApplyContext::new(tables, now, entries_max);
@@ -93,7 +95,8 @@ pub(crate) async fn mounts(call: Call, request: wire::ListMountsRequest) -> Resu
     if request.locks_at.is_empty() {
         return call.scan(move |tables| list::mounts(tables, session.caller(tables)?, &request.page_token, now)).await;
     }
-    let (path, below) = (convert::parse_path(&request.locks_at)?, request.below);
+    let path = convert::parse_path(&request.locks_at)?;
+    let below = request.below;
     let mounts =
         call.read(move |tables| Ok(list::path_locks(tables, session.caller(tables)?, &path, below, now)?)).await?;
     Ok(wire::ListMountsReply { mounts, ..Default::default() })

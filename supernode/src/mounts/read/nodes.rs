@@ -222,7 +222,8 @@ pub(crate) fn read_directory(
     tables: &Connection,
     caller: Caller,
     request: &wire::ReadDirectoryRequest,
-    (limit, budget): (usize, Budget),
+    limit: usize,
+    budget: Budget,
 ) -> Result<wire::ReadDirectoryReply, ApplyError> {
     let names = &request.names;
     if names.len() > NAMES_MAX {

@@ -16,7 +16,7 @@ use crate::objects::tests::objects::change;
 
 fn list(group: &TestGroup, user: &str, directory: u64, after: &str) -> (Vec<String>, String) {
     let request = wire::ReadDirectoryRequest { directory, after: after.into(), ..Default::default() };
-    let reply = nodes::read_directory(&group.tables, group.as_caller(user), &request, (2, Budget::rows(9))).unwrap();
+    let reply = nodes::read_directory(&group.tables, group.as_caller(user), &request, 2, Budget::rows(9)).unwrap();
     (reply.nodes.into_iter().map(|node| node.entry.unwrap().path).collect(), reply.next)
 }
 

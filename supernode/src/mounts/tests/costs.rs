@@ -205,7 +205,7 @@ fn listing_needs_no_statement_per_file_and_two_per_chosen_name() {
         let request =
             wire::ReadDirectoryRequest { directory: DIRECTORY_NUMBER, names, in_place: true, ..Default::default() };
         let cost = meter.measure(|group| {
-            let reply = nodes::read_directory(&group.tables, ada, &request, (50, Budget::rows(100))).unwrap();
+            let reply = nodes::read_directory(&group.tables, ada, &request, 50, Budget::rows(100)).unwrap();
             assert_eq!(reply.nodes.len(), 50);
         });
         cost.assert_at_most("listing", 20 + 2 * request.names.len(), 0);

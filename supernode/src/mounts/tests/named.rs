@@ -14,7 +14,7 @@ fn list(group: &TestGroup, user: &str, path: &str, names: &[&str]) -> Result<Vec
         in_place: true,
         ..Default::default()
     };
-    let reply = nodes::read_directory(&group.tables, group.as_caller(user), &request, (PAGE_NODES, Budget::rows(100)))?;
+    let reply = nodes::read_directory(&group.tables, group.as_caller(user), &request, PAGE_NODES, Budget::rows(100))?;
     assert_eq!(reply.next, "");
     Ok(reply.nodes)
 }

@@ -136,7 +136,7 @@ fn observe(group: &TestGroup, bucket: &str) -> Observation {
         let (entry, mut inode) = (node.entry.unwrap(), node.inode.unwrap());
         if entry.version == 0 {
             let request = ReadDirectoryRequest { directory: inode.number, ..Default::default() };
-            nodes.extend(nodes::read_directory(tables, ada, &request, (1000, Budget::rows(1000))).unwrap().nodes);
+            nodes.extend(nodes::read_directory(tables, ada, &request, 1000, Budget::rows(1000)).unwrap().nodes);
         }
         inode.number = 0;
         seen.answers.push(format!("{} {} {inode:?}", entry.path, entry.version));
