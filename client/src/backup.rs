@@ -7,8 +7,8 @@ use proto::kv::v1::ListStoresRequest;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Backups;
 use crate::routing::CallSpec;
 
 /// The timeout of a backup call. It allows time for the supernodes' leader to find the leader of a cluster.
@@ -83,33 +83,31 @@ impl From<wire::BackupStatus> for BackupStatus {
     }
 }
 
-impl Client {
-    /// Has an idempotency key, because a page of adopted files is reported only once.
-    #[doc(hidden)]
+impl Backups<'_> {
+    /// Confirms a recovery. Has an idempotency key, because a page of adopted files is reported only once.
     pub async fn confirm_recovery(
-        &self,
+        self,
         request: wire::ConfirmRecoveryRequest,
     ) -> Result<wire::ConfirmRecoveryReply, Error> {
-        self.change_with(CallSpec::leader("backup", self.0.supernodes()).within(CALL_TIMEOUT), request).await
+        self.0.change_with(CallSpec::leader("backup", self.0.0.supernodes()).within(CALL_TIMEOUT), request).await
     }
 
     /// The name and the number of shards of each key-value store.
-    #[doc(hidden)]
-    pub async fn stores_to_back_up(&self) -> Result<Vec<(String, u32)>, Error> {
-        let spec = CallSpec::leader("backup", self.0.supernodes());
-        let stores = self.0.ask(spec, ListStoresRequest::default()).await?.stores;
+    pub async fn stores_to_back_up(self) -> Result<Vec<(String, u32)>, Error> {
+        let spec = CallSpec::leader("backup", self.0.0.supernodes());
+        let stores = self.0.0.ask(spec, ListStoresRequest::default()).await?.stores;
         Ok(stores.into_iter().filter_map(|store| store.definition).map(|store| (store.name, store.shards)).collect())
     }
 }
 
-/// Declares one method per call of `backup.proto`. They take wire types, and are not part of the stable API.
+/// Declares one method per call of `backup.proto`.
 macro_rules! calls {
     ($($call:ident($request:ident) -> $reply:ident;)+) => {
-        impl Client {$(
-            #[doc(hidden)]
-            pub async fn $call(&self, request: wire::$request) -> Result<wire::$reply, Error> {
-                let spec = CallSpec::leader("backup", self.0.supernodes()).within(CALL_TIMEOUT);
-                self.0.ask(spec, request).await
+        impl Backups<'_> {$(
+            #[doc = concat!("Sends a `", stringify!($request), "` to the leader.")]
+            pub async fn $call(self, request: wire::$request) -> Result<wire::$reply, Error> {
+                let spec = CallSpec::leader("backup", self.0.0.supernodes()).within(CALL_TIMEOUT);
+                self.0.0.ask(spec, request).await
             }
         )+}
     };
@@ -117,7 +115,7 @@ macro_rules! calls {
 
 calls! {
     read_snapshot(ReadSnapshotRequest) -> SnapshotPiece;
-    record_backup(RecordBackupRequest) -> RecordBackupReply;
-    list_backups(ListBackupsRequest) -> ListBackupsReply;
+    record(RecordBackupRequest) -> RecordBackupReply;
+    list(ListBackupsRequest) -> ListBackupsReply;
     reconcile(ReconcileRequest) -> ReconcileReply;
 }

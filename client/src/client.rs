@@ -1,33 +1,34 @@
-//! [`Client`], the entry point of the library. Operations on the supernodes are in `names/`, beside their types.
+//! [`Client`], the entry point of the library. Its other methods are beside their types.
 
 mod append;
 mod chunked;
+mod connection;
 mod draft;
+pub mod handles;
+mod uploads;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::ids::{UploadId, VersionId};
+use common::ids::VersionId;
 use common::path::RemotePath;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryFutureExt};
 use proto::control::Rpc;
 
-use crate::download::{self, DownloadOptions, DownloadReport, Placement, Reader, Sink};
+use crate::download::{self, DownloadOptions, DownloadReport, Reader, Sink};
 use crate::error::Error;
 use crate::routing::{Call, CallSpec, Router, decode};
 use crate::settings::Settings;
-use crate::shared_cache::CacheCounts;
-use crate::upload::{
-    self, Condition, ResumeState, SendScope, Source, UploadDetails, UploadKey, UploadOptions, UploadReceipt,
-};
+use crate::upload::{self, Condition, SendScope, Source, UploadDetails, UploadKey, UploadOptions, UploadReceipt};
 
 /// How long a process waits at exit for pending reports of bad copies.
 const REPORTS_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// A connection to an installation. Cloning is cheap; clones share connections and the login.
 ///
-/// Create and use it inside a tokio runtime.
+/// Create and use it inside a tokio runtime. Its own methods are the stable ones, which the manual shows. All other
+/// operations are grouped in [`handles`], as in `client.trash().restore(..)`.
 #[derive(Clone)]
 pub struct Client(pub(crate) Arc<Router>);
 
@@ -44,57 +45,6 @@ impl Client {
         router.ensure_discovered().await?;
         router.follow_members();
         Ok(Self(router))
-    }
-
-    /// The control addresses of all known supernodes, the leader first.
-    pub fn supernodes(&self) -> Vec<String> {
-        self.0.supernodes().order(true)
-    }
-
-    /// Calls `listener` with the result of [`Client::supernodes`] whenever the client learns of a new supernode, which
-    /// it checks every 5 s. Store the addresses for the program's next start. `listener` must not block.
-    pub fn on_new_supernodes(&self, listener: impl Fn(Vec<String>) + Send + Sync + 'static) {
-        self.0.set_members_listener(Arc::new(listener));
-    }
-
-    /// Replaces the token of this client and its clones, for example after a new login by another process. The client
-    /// forgets any access key.
-    pub fn set_token(&self, token: String) {
-        self.0.set_token(Some(token));
-    }
-
-    /// The id under which servers log and audit this client's requests: 32 hexadecimal digits.
-    pub fn trace_id(&self) -> String {
-        self.0.trace.id().to_string()
-    }
-
-    /// Calls `listener` with a sentence that says why a transfer or a call is waiting, for example for a busy server.
-    /// Waits are reported after 3 s, and at most every 10 s. Without a listener, they are logged. `listener` must not
-    /// block.
-    pub fn on_wait(&self, listener: impl Fn(&str) + Send + Sync + 'static) {
-        self.0.waits.set_listener(Arc::new(listener));
-    }
-
-    /// The number of files that can be transferred in parallel, at least 1. It is derived from the number of file
-    /// descriptors that were free when the client connected.
-    pub fn files_at_once(&self) -> usize {
-        self.0.descriptors.files_at_once()
-    }
-
-    /// Returns the clusters from which a file would be read, and their distance from the home cluster.
-    ///
-    /// # Errors
-    /// `NotFound`, `NotAFile`, `Unreachable` if the home cluster does not answer.
-    pub async fn locate(&self, path: &RemotePath, version: Option<VersionId>) -> Result<download::Location, Error> {
-        download::locate(&self.0, path, version).await
-    }
-
-    /// Returns each chunk of a file with the locations of its copies and fragments.
-    ///
-    /// # Errors
-    /// `NotFound`, `NotAFile`, `Unreachable` if no member of the file's cluster answers.
-    pub async fn placement(&self, path: &RemotePath, version: Option<VersionId>) -> Result<Placement, Error> {
-        download::placement(&self.0, path, version).await
     }
 
     /// Creates the idempotency key for a new upload. A caller that stores the key can retry the upload even if this
@@ -119,30 +69,17 @@ impl Client {
         to: &RemotePath,
         options: UploadOptions,
     ) -> Result<UploadReceipt, Error> {
-        Ok(self.upload_with_details(source, to, options).await?.receipt)
+        Ok(self.run_upload(source, to, options, SendScope::WholeFile, None).await?.receipt)
     }
 
-    /// Like [`Client::upload`], but also returns which clusters store the version.
-    ///
-    /// # Errors
-    /// The same as for [`Client::upload`].
-    pub async fn upload_with_details(
-        &self,
-        source: Source,
-        to: &RemotePath,
-        options: UploadOptions,
-    ) -> Result<UploadDetails, Error> {
-        self.run_upload(source, to, options, SendScope::WholeFile, None).await
-    }
-
-    /// Like [`Client::upload_with_details`], but sends only the chunks that differ from the current version of `to`.
+    /// Like [`handles::Uploads::send`], but sends only the chunks that differ from the current version of `to`.
     /// Sends everything if `source` is a stream, or if there is no version that the caller can read.
     ///
     /// The file keeps its content type, its S3 headers and its tags, if the caller can read it. If it had an MD5, the
     /// new one is computed, which reads `source` once more.
     ///
     /// The chunk size depends on the current version of `to`, so a retry that reuses only the idempotency key may be
-    /// refused. Use [`Client::resume_upload_changes`] instead.
+    /// refused. Use [`handles::Uploads::resume_changes`] instead.
     ///
     /// # Errors
     /// The same as for [`Client::upload`].
@@ -153,57 +90,6 @@ impl Client {
         options: UploadOptions,
     ) -> Result<UploadDetails, Error> {
         self.run_upload(source, to, options, SendScope::Changes, None).await
-    }
-
-    /// Resumes an upload that was interrupted or whose outcome is unknown. If the upload has ended, returns its
-    /// outcome. Otherwise hashes `source` again and sends the missing chunks. Progress, checkpoint and shutdown come
-    /// from `options`. The idempotency key, the condition and the metadata come from `state`.
-    ///
-    /// # Errors
-    /// The errors of [`Client::upload`], and `NotResumable`, possibly wrapped in `UploadFailed`. `NotResumable` is
-    /// returned if the upload was aborted, was refused or is too old. It is also returned if `source` is another file,
-    /// has changed, or differs from the published bytes. After [`Client::forget_upload`], the file can be uploaded from
-    /// the beginning.
-    pub async fn resume_upload(
-        &self,
-        state: &ResumeState,
-        source: Source,
-        options: UploadOptions,
-    ) -> Result<UploadDetails, Error> {
-        let (path, resumed, options) = state.restore(options)?;
-        self.run_upload(source, &path, options, SendScope::WholeFile, Some(resumed)).await
-    }
-
-    /// Like [`Client::resume_upload`], but skips unchanged chunks as [`Client::upload_changes`] does.
-    ///
-    /// # Errors
-    /// The same as for [`Client::resume_upload`].
-    pub async fn resume_upload_changes(
-        &self,
-        state: &ResumeState,
-        source: Source,
-        options: UploadOptions,
-    ) -> Result<UploadDetails, Error> {
-        let (path, resumed, options) = state.restore(options)?;
-        self.run_upload(source, &path, options, SendScope::Changes, Some(resumed)).await
-    }
-
-    /// Abandons an upload that will not be resumed, and guarantees that it is not published later. A version that is
-    /// already published remains. Call this before uploading the same path again: otherwise the old content could
-    /// replace the new.
-    ///
-    /// # Errors
-    /// Fails if no server answers. In that case the upload may still be published.
-    pub async fn forget_upload(&self, state: &ResumeState) -> Result<(), Error> {
-        upload::abort_saved_upload(&self.0, state).await
-    }
-
-    /// Aborts an open upload. The supernodes commit the abort, so the upload will never be published.
-    ///
-    /// # Errors
-    /// `Refused` with code `E_PUBLISHED` if it is already published.
-    pub async fn abort_upload(&self, upload: UploadId) -> Result<(), Error> {
-        upload::abort(&self.0, upload).await
     }
 
     /// Replaces the file at `path` atomically: readers see the old version or the new one, never a mixture. If
@@ -283,18 +169,6 @@ impl Client {
         self.0.finish_reports(REPORTS_TIME_MAX).await;
     }
 
-    /// The outcomes of lookups in the shared cache; `None` if no cache is configured.
-    pub fn cache_counts(&self) -> Option<CacheCounts> {
-        self.0.shared_cache.as_ref().map(|cache| cache.counts())
-    }
-
-    /// A message that tells the user why the shared cache was last unusable, for example an invalid URL or a wrong
-    /// password. The message never contains the password. `None` if no problem occurred or no download needed the
-    /// cache.
-    pub fn cache_problem(&self) -> Option<String> {
-        self.0.shared_cache.as_ref()?.problem()
-    }
-
     /// Sends a read-only request to any supernode.
     pub(crate) fn read<Q: Rpc>(&self, call: &'static str, message: Q) -> impl Future<Output = Result<Q::Reply, Error>> {
         self.0.ask(CallSpec::any(call, self.0.supernodes()), message)
@@ -321,6 +195,6 @@ impl Client {
 
 impl std::fmt::Debug for Client {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Client").field("supernodes", &self.supernodes()).finish_non_exhaustive()
+        f.debug_struct("Client").field("supernodes", &self.connection().supernodes()).finish_non_exhaustive()
     }
 }

@@ -15,7 +15,6 @@ use common::units::ByteCount;
 use futures::future::{BoxFuture, Either};
 use futures::{FutureExt, TryFutureExt};
 use proto::metadata::{EXECUTABLE, MODE, NT_ACL, OF_ACCESS, OF_ACLS, for_copy};
-use proto::names::v1 as names;
 use proto::objects::v1::{self as wire, change::Action};
 use proto::objects::{Purpose, alias, is_name, key_of_copy, path_of_key, remainder_of_alias};
 use serde::Serialize;
@@ -25,8 +24,9 @@ use utoipa::ToSchema;
 
 use crate::client::Client;
 use crate::describe::{describe, describe_source};
-use crate::download::{FIRST_WINDOW_BYTES, Sink};
+use crate::download::Sink;
 use crate::error::Error;
+use crate::handles::Files;
 use crate::json;
 use crate::names::Entry;
 use crate::progress::Progress;
@@ -75,7 +75,7 @@ pub struct Copied {
 }
 
 impl Entry {
-    /// Whether this file stands for its directory in S3. Only [`Client::list_with_markers`] lists such files.
+    /// Whether this file stands for its directory in S3. Only [`Files::list_with_markers`] lists such files.
     pub fn is_marker(&self) -> bool {
         self.is_file() && self.size().get() == 0 && self.path.name() == Some(&alias("", 0))
     }
@@ -90,6 +90,17 @@ impl Entry {
 }
 
 impl Client {
+    /// Whether the content of `file` has the BLAKE3 `digest`. If the file [has parts](Entry::has_parts), reads it to
+    /// compute the digest. A [lost](Entry::is_lost) file has no content.
+    ///
+    /// # Errors
+    /// The same as for [`Client::download`].
+    pub fn has_content<'a>(&'a self, file: &'a Entry, digest: Digest) -> BoxFuture<'a, Result<bool, Error>> {
+        Box::pin(async move { Ok(!file.is_lost() && self.files().content_digest(file).await? == Some(digest)) })
+    }
+}
+
+impl<'a> Files<'a> {
     /// Copies the file `from` with its metadata, S3 headers and tags to `to`, and creates missing directories. The copy
     /// appears atomically, and counts against quotas with its full size. If both paths end in the same alias, the copy
     /// keeps the S3 key, so its path may differ from `to`. A copy between buckets uses 17 MiB more memory than an
@@ -99,8 +110,8 @@ impl Client {
     /// `NotFound`, `Denied`, `Full`, `Conflict` if the condition is false. `E_INCOMPLETE` if a write of the source was
     /// refused, and the copy would replace a file or be in another bucket.
     /// Between buckets, the errors of [`Client::download`] and [`Client::upload`].
-    pub fn copy<'a>(
-        &'a self,
+    pub fn copy(
+        self,
         from: &'a RemotePath,
         to: &'a RemotePath,
         options: CopyOptions,
@@ -108,25 +119,25 @@ impl Client {
         Box::pin(async move {
             check_writable(to)?;
             if live_bucket(from) == to.bucket() {
-                let outcome = self.objects().change(copy_change(from, to, &options)?).await;
+                let outcome = self.0.objects().change(copy_change(from, to, &options)?).await;
                 return self.finish_copy(to, options.condition, outcome).await;
             }
             self.stream_copy(from, to, options).await
         })
     }
 
-    /// Like [`Client::copy`], but batches many (source, target) pairs into few requests. The two paths of a pair must
+    /// Like [`Files::copy`], but batches many (source, target) pairs into few requests. The two paths of a pair must
     /// be in one bucket; the source may be in a snapshot of it. Returns the result of each pair.
     ///
     /// # Errors
     /// A whole request failed. Some files may have been copied.
     pub async fn copy_within_bucket(
-        &self,
+        self,
         pairs: &[(RemotePath, RemotePath)],
         options: &CopyOptions,
     ) -> Result<Vec<Result<Copied, Error>>, Error> {
         let changes = pairs.iter().map(|(from, to)| copy_change(from, to, options)).collect::<Result<_, _>>()?;
-        let outcomes = self.objects().change_all(changes).await?;
+        let outcomes = self.0.objects().change_all(changes).await?;
         let mut results = Vec::new();
         for ((_, to), outcome) in pairs.iter().zip(outcomes) {
             results.push(self.finish_copy(to, options.condition, outcome).await);
@@ -136,14 +147,14 @@ impl Client {
 
     /// The result of a copy within a bucket.
     async fn finish_copy(
-        &self,
+        self,
         to: &RemotePath,
         condition: Condition,
         outcome: Result<wire::Outcome, Error>,
     ) -> Result<Copied, Error> {
         match outcome {
             Ok(outcome) => Ok(parse_copied(to, &outcome)),
-            Err(error) => Err(condition.explain_failure(&self.0, to, error).await),
+            Err(error) => Err(condition.explain_failure(&self.0.0, to, error).await),
         }
     }
 
@@ -151,8 +162,8 @@ impl Client {
     ///
     /// # Errors
     /// `NotFound`, `NotAFile`.
-    pub async fn stat_version(&self, path: &RemotePath, version: VersionId) -> Result<Entry, Error> {
-        Ok(self.resolve_source(path, Some(version)).await?.0)
+    pub async fn stat_version(self, path: &RemotePath, version: VersionId) -> Result<Entry, Error> {
+        Ok(self.0.objects().resolve(path, Some(version)).await?.0)
     }
 
     /// Whether two files have the same content. If a file [has parts](Entry::has_parts), its digest may
@@ -160,7 +171,7 @@ impl Client {
     ///
     /// # Errors
     /// The errors of [`Client::download`].
-    pub fn have_same_content<'a>(&'a self, one: &'a Entry, other: &'a Entry) -> BoxFuture<'a, Result<bool, Error>> {
+    fn have_same_content(self, one: &'a Entry, other: &'a Entry) -> BoxFuture<'a, Result<bool, Error>> {
         Box::pin(async move {
             if !one.is_file() || !other.is_file() || one.size() != other.size() || one.is_lost() || other.is_lost() {
                 return Ok(false);
@@ -174,7 +185,7 @@ impl Client {
     ///
     /// # Errors
     /// The errors of [`Client::download`].
-    pub fn is_copy_of<'a>(&'a self, target: &'a Entry, source: &'a Entry) -> BoxFuture<'a, Result<bool, Error>> {
+    pub fn is_copy_of(self, target: &'a Entry, source: &'a Entry) -> BoxFuture<'a, Result<bool, Error>> {
         Box::pin(async move {
             // Within a bucket, copying again is cheaper than reading a multipart object to compare it.
             let may_read =
@@ -196,12 +207,12 @@ impl Client {
     ///
     /// # Errors
     /// `NotFound` if the caller may not read both files.
-    pub fn has_attributes_of<'a>(&'a self, target: &'a Entry, source: &'a Entry) -> BoxFuture<'a, Result<bool, Error>> {
+    fn has_attributes_of(self, target: &'a Entry, source: &'a Entry) -> BoxFuture<'a, Result<bool, Error>> {
         Box::pin(async move {
             if !has_metadata_of(target, source) {
                 return Ok(false);
             }
-            let object = |file: &'a Entry| describe(&self.0, &file.path, file.version());
+            let object = |file: &'a Entry| describe(&self.0.0, &file.path, file.version());
             let (original, copy) = tokio::try_join!(object(source), object(target))?;
             let has_key = key_of_copy(&original.key, &source.path, &target.path).is_none_or(|key| key == copy.key);
             let [original, copy] = [original, copy].map(|object| object.attributes.unwrap_or_default());
@@ -209,21 +220,12 @@ impl Client {
         })
     }
 
-    /// Whether the content of `file` has the BLAKE3 `digest`. If the file [has parts](Entry::has_parts), reads it to
-    /// compute the digest. A [lost](Entry::is_lost) file has no content.
-    ///
-    /// # Errors
-    /// The same as for [`Client::download`].
-    pub fn has_content<'a>(&'a self, file: &'a Entry, digest: Digest) -> BoxFuture<'a, Result<bool, Error>> {
-        Box::pin(async move { Ok(!file.is_lost() && self.content_digest(file).await? == Some(digest)) })
-    }
-
     /// The BLAKE3 digest of the content of `file`.
-    async fn content_digest(&self, file: &Entry) -> Result<Option<Digest>, Error> {
+    async fn content_digest(self, file: &Entry) -> Result<Option<Digest>, Error> {
         if !file.has_parts() {
             return Ok(file.digest());
         }
-        let (_, content) = self.resolve_source(&file.path, file.version()).await?;
+        let (_, content) = self.0.objects().resolve(&file.path, file.version()).await?;
         let (writer, mut reader) = tokio::io::duplex(PIPE_BYTES);
         let hashing = async {
             let (mut hasher, mut buffer) = (blake3::Hasher::new(), vec![0; PIPE_BYTES]);
@@ -233,40 +235,19 @@ impl Client {
             }
             Ok(Digest::new(*hasher.finalize().as_bytes()))
         };
-        let download = self.objects().read(content, None, Sink::writer_with_window(writer, DOWNLOAD_WINDOW));
+        let download = self.0.objects().read(content, None, Sink::writer_with_window(writer, DOWNLOAD_WINDOW));
         Ok(Some(tokio::try_join!(download, hashing)?.1))
     }
 
-    pub(crate) fn resolve_source<'a>(
-        &'a self,
-        path: &'a RemotePath,
-        version: Option<VersionId>,
-    ) -> BoxFuture<'a, Result<(Entry, names::ResolveReply), Error>> {
-        Box::pin(async move {
-            let request = names::ResolveRequest {
-                path: path.to_string(),
-                version: version.map(VersionId::get),
-                takes_content: true,
-                part_offset: Some(0),
-                patch_bytes_max: FIRST_WINDOW_BYTES,
-                ..names::ResolveRequest::default()
-            };
-            let reply = Box::pin(self.0.resolve(request)).await?;
-            let entry =
-                Entry::try_from(reply.entry.clone().ok_or_else(|| Error::protocol("a file without an entry"))?)?;
-            if entry.is_file() { Ok((entry, reply)) } else { Err(Error::NotAFile(path.clone())) }
-        })
-    }
-
-    async fn stream_copy(&self, from: &RemotePath, to: &RemotePath, options: CopyOptions) -> Result<Copied, Error> {
+    async fn stream_copy(self, from: &RemotePath, to: &RemotePath, options: CopyOptions) -> Result<Copied, Error> {
         let CopyOptions { version, condition, progress, shutdown, chunk_size_max } = options;
         let resolving = async {
-            let (source, content) = self.resolve_source(from, version).await?;
+            let (source, content) = self.0.objects().resolve(from, version).await?;
             source.require_content()?;
-            let object = match describe_source(&self.0, from, source.version()).await {
+            let object = match describe_source(&self.0.0, from, source.version()).await {
                 // An append has superseded the version, and has kept its key, its headers and its tags.
                 Err(error) if error.kind() == Kind::NotFound && version.is_none() => {
-                    without_digests(describe_source(&self.0, from, None).await?)
+                    without_digests(describe_source(&self.0.0, from, None).await?)
                 }
                 object => object?,
             };
@@ -286,12 +267,12 @@ impl Client {
         let options = UploadOptions { condition, metadata, purpose, progress, shutdown, ..UploadOptions::default() };
         let (writer, mut reader) = tokio::io::duplex(PIPE_BYTES);
         let window = chunk_size_max.map_or(DOWNLOAD_WINDOW, |chunk_size| chunk_size.min(DOWNLOAD_WINDOW));
-        let download = self.objects().read(content, None, Sink::writer_with_window(writer, window));
+        let download = self.0.objects().read(content, None, Sink::writer_with_window(writer, window));
         let receipt = if source.size().get() <= PIPE_BYTES as u64 {
             options.shutdown.guard(download).await.unwrap_or(Err(Error::Interrupted))?;
             let mut bytes = Vec::new();
             reader.read_to_end(&mut bytes).await.map_err(|error| Error::local("read", "the source", error))?;
-            self.upload(Source::bytes(bytes), to, options).await?
+            self.0.upload(Source::bytes(bytes), to, options).await?
         } else {
             let scope = chunk_size_max.map_or(SendScope::WholeFile, |size| SendScope::InChunksOf(size.get()));
             self.upload_from_pipe(download, reader, to, options, scope).await?
@@ -302,7 +283,7 @@ impl Client {
         let mut path = receipt.path;
         if let Some(key) = key {
             // Only the supernodes know whether the key has an alias. The copy exists even if the caller may not ask.
-            let found = self.objects().get(wire::GetObjectRequest { bucket, key, ..Default::default() }).await;
+            let found = self.0.objects().get(wire::GetObjectRequest { bucket, key, ..Default::default() }).await;
             path = found.ok().and_then(|reply| reply.object?.entry?.path.parse().ok()).unwrap_or(path);
         }
         Ok(Copied { path, version: receipt.version, size: receipt.size })
@@ -310,7 +291,7 @@ impl Client {
 
     /// Uploads the bytes that `download` writes to `pipe`.
     async fn upload_from_pipe(
-        &self,
+        self,
         download: BoxFuture<'_, Result<(), Error>>,
         pipe: impl AsyncRead + Send + 'static,
         to: &RemotePath,
@@ -319,7 +300,8 @@ impl Client {
     ) -> Result<UploadReceipt, Error> {
         let (verified, verdict) = tokio::sync::oneshot::channel::<Bytes>();
         let end = StreamReader::new(verdict.map_err(io::Error::other).into_stream());
-        let upload = self.run_upload(Source::stream(pipe.chain(end)), to, options, scope, None).map_ok(|it| it.receipt);
+        let upload =
+            self.0.run_upload(Source::stream(pipe.chain(end)), to, options, scope, None).map_ok(|it| it.receipt);
         match futures::future::select(upload, download).await {
             Either::Left((uploaded, _)) => uploaded,
             Either::Right((Ok(()), upload)) => {

@@ -10,15 +10,16 @@
 //!
 //! | layer | modules | contains |
 //! |---|---|---|
-//! | features | `names`, `buckets`, `kv`, `status`, ... | the other methods of [`Client`], beside their types |
-//! | client | `client` | [`Client`], and its methods that start transfers |
+//! | features | `names`, `buckets`, `kv`, `status`, ... | the other methods of [`Client`] and its handles |
+//! | client | `client` | [`Client`], its [`handles`], and the methods that start transfers |
 //! | transfers | `upload`, `download`, `ticket`, ... | the movement and verification of content |
 //! | routing | `routing`, `throttle`, `waits`, ... | the `Router`: connections, the login, retries and shared limits |
 //! | base | `model`, `error`, `settings`, ... | plain types, buffers and local files |
 //!
 //! Code below `client` takes the `Router`. A re-export is not an import, so a public path need not match the layer.
 //!
-//! Only the names that the manual shows are stable: see `docs/library.md` and `examples/manual.rs`.
+//! Only the names that the manual shows are stable: see `docs/library.md`. Those methods are on [`Client`] itself, each
+//! with an example. All others are on [`handles`].
 //!
 //! Read [`Client`] first, then [`upload`].
 
@@ -62,9 +63,9 @@ pub mod health;
 pub mod kv;
 pub mod losses;
 pub mod machines;
-pub mod mounts;
+mod mounts;
 pub mod names;
-pub mod objects;
+mod objects;
 pub mod overlay;
 pub mod profile;
 pub mod snapshots;
@@ -73,7 +74,7 @@ pub mod tier;
 pub mod versions;
 pub mod webhooks;
 
-pub use client::Client;
+pub use client::{Client, handles};
 pub use error::{BadCopy, Error, kind_of_io};
 pub use progress::{Progress, ProgressSnapshot};
 pub use proto::error::ErrorCode;

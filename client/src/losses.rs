@@ -12,8 +12,8 @@ use proto::loss::v1::list_references_request::Selection as WireSelection;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Losses;
 use crate::json;
 use crate::routing::{CallSpec, Router};
 
@@ -103,7 +103,7 @@ pub struct Reference {
     /// The selected stored versions that it refers to.
     #[serde(skip)]
     pub stored: Vec<VersionId>,
-    /// Identifies the reference for [`Client::write_off`].
+    /// Identifies the reference for [`Losses::write_off`].
     #[serde(skip)]
     pub holder: wire::Holder,
 }
@@ -141,7 +141,7 @@ impl From<wire::Reference> for Reference {
     }
 }
 
-/// The content whose names [`Client::references`] lists.
+/// The content whose names [`Losses::references`] lists.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Selection {
@@ -194,10 +194,10 @@ impl std::fmt::Debug for References {
     }
 }
 
-impl Client {
+impl Losses<'_> {
     /// Admin: lists every file, earlier version, trash item, multipart upload and file of a snapshot that refers to the
     /// selected content.
-    pub fn references(&self, selection: Selection) -> References {
+    pub fn references(self, selection: Selection) -> References {
         let selection = Some(match selection {
             Selection::Unreadable => WireSelection::Unreadable(false),
             Selection::UnreadableNow => WireSelection::Unreadable(true),
@@ -208,7 +208,7 @@ impl Client {
             }
         });
         let next = Some(wire::ListReferencesRequest { after: None, selection });
-        References { router: Arc::clone(&self.0), next, incomplete_because: Vec::new() }
+        References { router: Arc::clone(&self.0.0), next, incomplete_because: Vec::new() }
     }
 
     /// Admin: permanently deletes up to 100 versions whose content is lost, even if object lock protects them, and
@@ -217,8 +217,8 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`, `Conflict` while a recovery is unconfirmed, or one of their clusters does not answer.
-    pub async fn write_off(&self, holders: Vec<wire::Holder>) -> Result<u64, Error> {
-        let spec = CallSpec::leader("write off", self.0.supernodes()).within(CALL_TIMEOUT);
-        Ok(self.change_with(spec, wire::WriteOffRequest { holders }).await?.written_off)
+    pub async fn write_off(self, holders: Vec<wire::Holder>) -> Result<u64, Error> {
+        let spec = CallSpec::leader("write off", self.0.0.supernodes()).within(CALL_TIMEOUT);
+        Ok(self.0.change_with(spec, wire::WriteOffRequest { holders }).await?.written_off)
     }
 }

@@ -1,7 +1,4 @@
 //! The calls of `mounts.proto`, on which the mount is built.
-//!
-//! They take and return protocol messages, to which later releases add fields. Build each message with
-//! `..Default::default()`.
 
 use std::time::Duration;
 
@@ -12,24 +9,13 @@ use futures::future::BoxFuture;
 use proto::mounts::v1 as wire;
 use proto::names::v1::ResolveReply;
 
-use crate::client::Client;
 use crate::download::Reader;
 use crate::error::Error;
+use crate::handles::Mounts;
 use crate::routing::CallSpec;
 use crate::upload::{self, UploadKey};
 
-/// Operations on files by directory and name, leases and locks. See `mounts.proto` for their meaning and errors.
-#[derive(Clone, Copy, Debug)]
-pub struct Mounts<'a>(&'a Client);
-
 type Reply<'a, T> = BoxFuture<'a, Result<T, Error>>;
-
-impl Client {
-    /// The operations of a mount.
-    pub const fn mounts(&self) -> Mounts<'_> {
-        Mounts(self)
-    }
-}
 
 /// Sorts the mounts of all pages. A supernode of release 0.4.0 ignores the token, so a mount may appear twice.
 fn merge_pages(mut mounts: Vec<wire::MountStatus>) -> Vec<wire::MountStatus> {
@@ -131,7 +117,7 @@ impl<'a> Mounts<'a> {
     }
 
     /// Applies the changes in order, and returns the result of each. If the call as a whole fails, they may have been
-    /// applied: repeat it with the same `key`, which comes from [`Client::upload_key`].
+    /// applied: repeat it with the same `key`, which comes from [`crate::Client::upload_key`].
     pub fn change(
         self,
         key: UploadKey,
@@ -161,7 +147,7 @@ impl<'a> Mounts<'a> {
         self.0.0.small_file_bytes_max()
     }
 
-    /// Like [`Client::open_reader`], for a version that [`Mounts::lookup`] has already resolved.
+    /// Like [`crate::Client::open_reader`], for a version that [`Mounts::lookup`] has already resolved.
     ///
     /// # Errors
     /// `NotAFile`, or `content` is malformed.

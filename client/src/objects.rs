@@ -1,7 +1,4 @@
 //! The calls of `objects.proto`, on which the S3 gateway is built.
-//!
-//! They take and return protocol messages, to which later releases add fields. Build each message with
-//! `..Default::default()`.
 
 use bytes::Bytes;
 use common::ids::VersionId;
@@ -10,12 +7,12 @@ use futures::future::BoxFuture;
 use prost::Message;
 use proto::ITEMS_PER_REQUEST_MAX;
 use proto::error::RpcError;
-use proto::names::v1::ResolveReply;
+use proto::names::v1::{ResolveReply, ResolveRequest};
 use proto::objects::v1 as wire;
 
-use crate::client::Client;
 use crate::download::{self, ByteRange, DownloadOptions, Sink};
 use crate::error::Error;
+use crate::handles::Objects;
 use crate::names::Entry;
 use crate::routing::CallSpec;
 use crate::upload::{SendScope, Source, UploadOptions, UploadReceipt};
@@ -23,18 +20,7 @@ use crate::upload::{SendScope, Source, UploadOptions, UploadReceipt};
 /// Changes are combined into requests of up to this size.
 const BATCH_BYTES_MAX: usize = 32 << 10;
 
-/// Operations on files by S3 key. See `objects.proto` for their meaning and errors.
-#[derive(Clone, Copy, Debug)]
-pub struct Objects<'a>(&'a Client);
-
 type Reply<'a, T> = BoxFuture<'a, Result<T, Error>>;
-
-impl Client {
-    /// Operations on files by S3 key.
-    pub const fn objects(&self) -> Objects<'_> {
-        Objects(self)
-    }
-}
 
 impl<'a> Objects<'a> {
     /// Verifies a signature. Only a gateway may call this.
@@ -61,7 +47,7 @@ impl<'a> Objects<'a> {
         self.0.0.get_object(request)
     }
 
-    /// Like [`Client::upload`], but stores `content` as one chunk, and commits nothing before its publication.
+    /// Like [`crate::Client::upload`], but stores `content` as one chunk, and commits nothing before its publication.
     pub fn put(self, content: Bytes, to: &'a RemotePath, options: UploadOptions) -> Reply<'a, UploadReceipt> {
         let upload = self.0.run_upload(Source::bytes(content), to, options, SendScope::OneChunk, None);
         Box::pin(async move { Ok(upload.await?.receipt) })
@@ -80,10 +66,23 @@ impl<'a> Objects<'a> {
     /// Resolves the current version of the file at `path`, or else `version`, for [`Objects::read`]. Unlike the id in
     /// an entry, the result stays readable when appends supersede the version.
     pub fn resolve(self, path: &'a RemotePath, version: Option<VersionId>) -> Reply<'a, (Entry, ResolveReply)> {
-        self.0.resolve_source(path, version)
+        Box::pin(async move {
+            let request = ResolveRequest {
+                path: path.to_string(),
+                version: version.map(VersionId::get),
+                takes_content: true,
+                part_offset: Some(0),
+                patch_bytes_max: download::FIRST_WINDOW_BYTES,
+                ..ResolveRequest::default()
+            };
+            let reply = Box::pin(self.0.0.resolve(request)).await?;
+            let entry =
+                Entry::try_from(reply.entry.clone().ok_or_else(|| Error::protocol("a file without an entry"))?)?;
+            if entry.is_file() { Ok((entry, reply)) } else { Err(Error::NotAFile(path.clone())) }
+        })
     }
 
-    /// Like [`Client::download`], but reads `content`, a version that [`Objects::get`] has already resolved.
+    /// Like [`crate::Client::download`], but reads `content`, a version that [`Objects::get`] has already resolved.
     pub fn read(self, content: ResolveReply, range: Option<ByteRange>, sink: Sink) -> Reply<'a, ()> {
         Box::pin(async move {
             let path = content.entry.as_ref().and_then(|entry| entry.path.parse::<RemotePath>().ok());

@@ -8,8 +8,8 @@ use proto::replication::v1 as wire;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::{Clusters, Connection};
 
 /// The cluster graph and the read caches.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, ToSchema)]
@@ -64,23 +64,25 @@ impl From<&names::StatusReply> for OverlayStatus {
     }
 }
 
-impl Client {
+impl Connection<'_> {
     /// The name of the home cluster; `None` if the client first connected to a supernode.
-    pub fn home(&self) -> Option<String> {
-        self.0.with_home(|home| home.location.name.clone())
+    pub fn home(self) -> Option<String> {
+        self.0.0.with_home(|home| home.location.name.clone())
     }
 
     /// The control addresses of the home cluster's nodes; empty if there is no home cluster.
-    pub fn home_nodes(&self) -> Vec<String> {
+    pub fn home_nodes(self) -> Vec<String> {
         let control = |member: &names::Endpoint| member.control.clone();
-        self.0.with_home(|home| home.location.members.iter().map(control).collect()).unwrap_or_default()
+        self.0.0.with_home(|home| home.location.members.iter().map(control).collect()).unwrap_or_default()
     }
+}
 
+impl Clusters<'_> {
     /// Admin: links two clusters. With `dry_run`, only checks the request.
     ///
     /// # Errors
     /// `Denied`, `NotFound`, `Invalid` if both names are the same.
-    pub async fn link_clusters(&self, first: &str, second: &str, dry_run: bool) -> Result<(), Error> {
+    pub async fn link(self, first: &str, second: &str, dry_run: bool) -> Result<(), Error> {
         let (first, second) = (first.to_owned(), second.to_owned());
         self.change_link(wire::LinkClustersRequest { first, second, unlink: false, dry_run }).await
     }
@@ -88,13 +90,13 @@ impl Client {
     /// Admin: removes the link between two clusters, if there is one. With `dry_run`, only checks the request.
     ///
     /// # Errors
-    /// The same as [`Client::link_clusters`].
-    pub async fn unlink_clusters(&self, first: &str, second: &str, dry_run: bool) -> Result<(), Error> {
+    /// The same as [`Clusters::link`].
+    pub async fn unlink(self, first: &str, second: &str, dry_run: bool) -> Result<(), Error> {
         let (first, second) = (first.to_owned(), second.to_owned());
         self.change_link(wire::LinkClustersRequest { first, second, unlink: true, dry_run }).await
     }
 
-    async fn change_link(&self, request: wire::LinkClustersRequest) -> Result<(), Error> {
-        self.change("link clusters", request).await.map(drop)
+    async fn change_link(self, request: wire::LinkClustersRequest) -> Result<(), Error> {
+        self.0.change("link clusters", request).await.map(drop)
     }
 }

@@ -125,7 +125,7 @@ common::settings! {
         /// The URL of the cache, or `None` for no cache. The forms are
         /// `redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE]`, the same with `rediss://` for TLS, and `unix:///PATH`.
         /// With TLS, the query parameter `ca` names a PEM file that replaces the system's CAs, and `cert` and `key`
-        /// name a client certificate. [`crate::Client::cache_problem`] reports an invalid URL.
+        /// name a client certificate. [`crate::handles::Connection::cache_problem`] reports an invalid URL.
         pub redis_url: Option<String> = None,
         /// How long a download waits for the cache, in addition to the network's round trips. It waits up to 15 times
         /// as long for a new connection.

@@ -13,8 +13,8 @@ use proto::snapshots::split_s3;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Snapshots;
 use crate::json;
 use crate::model::Entry;
 
@@ -179,13 +179,13 @@ pub enum DifferenceKind {
     Deleted,
 }
 
-impl Client {
+impl Snapshots<'_> {
     /// Lists the snapshots of `bucket`. Needs the right `list`.
     ///
     /// # Errors
     /// `NotFound`, `Denied`.
-    pub async fn snapshots(&self, bucket: &str) -> Result<SnapshotList, Error> {
-        let reply = self.read("list snapshots", wire::ListSnapshotsRequest { bucket: bucket.to_owned() }).await?;
+    pub async fn list(self, bucket: &str) -> Result<SnapshotList, Error> {
+        let reply = self.0.read("list snapshots", wire::ListSnapshotsRequest { bucket: bucket.to_owned() }).await?;
         Ok(SnapshotList {
             snapshots: reply.snapshots.into_iter().map(Snapshot::from).collect(),
             held: ByteCount::new(reply.held_bytes),
@@ -200,8 +200,8 @@ impl Client {
     ///
     /// # Errors
     /// `NotFound`, `Denied`, `Invalid`, `Conflict` if the name is taken, `Full` at the limit on snapshots.
-    pub async fn create_snapshot(
-        &self,
+    pub async fn create(
+        self,
         bucket: &str,
         name: Option<&str>,
         locked_until: Option<WallTime>,
@@ -214,7 +214,7 @@ impl Client {
     ///
     /// # Errors
     /// `NotFound`, `Denied`, `Invalid` unless `until` is in the next 100 years, `Conflict` if the lock is longer.
-    pub async fn lock_snapshot(&self, bucket: &str, name: &str, until: WallTime) -> Result<Snapshot, Error> {
+    pub async fn lock(self, bucket: &str, name: &str, until: WallTime) -> Result<Snapshot, Error> {
         let lock = wire::SnapshotLock { until_wall_millis: Some(until.as_millis()) };
         required(self.change_snapshot(bucket, name, Action::Lock(lock)).await?.snapshot)
     }
@@ -223,7 +223,7 @@ impl Client {
     ///
     /// # Errors
     /// `NotFound`, `Denied`, `Conflict` if it is locked or a restore uses it.
-    pub async fn delete_snapshot(&self, bucket: &str, name: &str) -> Result<(), Error> {
+    pub async fn delete(self, bucket: &str, name: &str) -> Result<(), Error> {
         self.change_snapshot(bucket, name, Action::Delete(proto::objects::v1::Unit {})).await.map(drop)
     }
 
@@ -231,11 +231,11 @@ impl Client {
     ///
     /// # Errors
     /// `NotFound`, `Denied`.
-    pub async fn diff_snapshots(&self, request: &DiffRequest, page_token: Option<&str>) -> Result<DiffPage, Error> {
+    pub async fn diff(self, request: &DiffRequest, page_token: Option<&str>) -> Result<DiffPage, Error> {
         let DiffRequest { bucket, from, to, path } = request.clone();
         let [from, to, page_token] = [from, to, page_token.map(str::to_owned)].map(Option::unwrap_or_default);
         let reply =
-            self.read("compare snapshots", wire::DiffSnapshotsRequest { bucket, from, to, page_token, path }).await?;
+            self.0.read("compare snapshots", wire::DiffSnapshotsRequest { bucket, from, to, page_token, path }).await?;
         let differences = reply.differences.into_iter().map(Difference::from).collect();
         Ok(DiffPage { differences, next_page_token: non_empty(reply.next_page_token) })
     }
@@ -247,7 +247,7 @@ impl Client {
     ///
     /// # Errors
     /// `NotFound`, `Denied`, `Invalid`, `Full`, `Conflict` if `to` exists or another restore is in progress.
-    pub async fn begin_restore(&self, from: &RemotePath, to: Option<&RemotePath>) -> Result<SnapshotRestore, Error> {
+    pub async fn begin_restore(self, from: &RemotePath, to: Option<&RemotePath>) -> Result<SnapshotRestore, Error> {
         let source = SnapshotPath::of(from).or_else(|| SnapshotPath::split_with(from, split_s3));
         let source = source.ok_or_else(|| Error::Invalid(format!("{from} does not begin with /BUCKET@NAME")))?;
         let restore = wire::RestoreSnapshot {
@@ -263,17 +263,17 @@ impl Client {
     /// # Errors
     /// The supernodes were unavailable for two minutes, or the caller has lost the right `list`. The restore continues.
     pub async fn wait_for_restore(
-        &self,
+        self,
         mut restore: SnapshotRestore,
         mut report: impl FnMut(&SnapshotRestore) + Send,
     ) -> Result<SnapshotRestore, Error> {
-        let (clock, bucket) = (&self.0.settings.seams.clock, restore.to.split('/').nth(1).unwrap_or_default());
+        let (clock, bucket) = (&self.0.0.settings.seams.clock, restore.to.split('/').nth(1).unwrap_or_default());
         let (bucket, mut pause, mut answered) = (bucket.to_owned(), POLL_MIN, clock.now());
         while !restore.finished {
             report(&restore);
             clock.sleep(pause).await;
             pause = POLL_MAX.min(pause * 2);
-            match self.snapshots(&bucket).await.map(|list| list.restore) {
+            match self.list(&bucket).await.map(|list| list.restore) {
                 Ok(Some(latest)) if latest.undo_snapshot == restore.undo_snapshot => restore = latest,
                 Ok(_) => (restore.finished, restore.waits_for) = (true, None),
                 Err(error) if error.kind().is_passing() && clock.now().since(answered) < OUTAGE_MAX => continue,
@@ -284,22 +284,22 @@ impl Client {
         Ok(restore)
     }
 
-    /// Calls [`Client::begin_restore`] and [`Client::wait_for_restore`]. Check `lost_files` in the result.
+    /// Calls [`Snapshots::begin_restore`] and [`Snapshots::wait_for_restore`]. Check `lost_files` in the result.
     ///
     /// # Errors
     /// Those of the two calls.
-    pub async fn restore_snapshot(&self, from: &RemotePath, to: Option<&RemotePath>) -> Result<SnapshotRestore, Error> {
+    pub async fn restore(self, from: &RemotePath, to: Option<&RemotePath>) -> Result<SnapshotRestore, Error> {
         self.wait_for_restore(self.begin_restore(from, to).await?, |_| {}).await
     }
 
     async fn change_snapshot(
-        &self,
+        self,
         bucket: &str,
         name: &str,
         action: Action,
     ) -> Result<wire::ChangeSnapshotReply, Error> {
         let request = wire::ChangeSnapshotRequest { bucket: bucket.into(), name: name.into(), action: Some(action) };
-        self.change("change a snapshot", request).await
+        self.0.change("change a snapshot", request).await
     }
 }
 

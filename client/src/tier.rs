@@ -11,8 +11,8 @@ pub use proto::tier::v1::{Location, S3Bucket};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Tiers;
 use crate::routing::CallSpec;
 
 /// The timeout of a change. It allows time for the supernodes to test a new tier's S3 buckets before they answer.
@@ -182,14 +182,14 @@ impl From<wire::TierStatus> for TierStatus {
     }
 }
 
-impl Client {
+impl Tiers<'_> {
     /// Lists the tiers in order of name.
     ///
     /// # Errors
     /// `Denied`.
-    pub async fn list_tiers(&self) -> Result<Vec<TierStatus>, Error> {
-        let spec = CallSpec::leader("list tiers", self.0.supernodes());
-        let reply = self.0.ask(spec, wire::ListTiersRequest {}).await?;
+    pub async fn list(self) -> Result<Vec<TierStatus>, Error> {
+        let spec = CallSpec::leader("list tiers", self.0.0.supernodes());
+        let reply = self.0.0.ask(spec, wire::ListTiersRequest {}).await?;
         Ok(reply.tiers.into_iter().map(TierStatus::from).collect())
     }
 
@@ -198,13 +198,7 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`, `Conflict` if the name is taken, `Invalid` if the location is malformed or does not work.
-    pub async fn add_tier(
-        &self,
-        name: &str,
-        location: Location,
-        replace: bool,
-        dry_run: bool,
-    ) -> Result<Vec<String>, Error> {
+    pub async fn add(self, name: &str, location: Location, replace: bool, dry_run: bool) -> Result<Vec<String>, Error> {
         let add = wire::AddTier { name: name.to_owned(), location: Some(location), replace };
         Ok(self.request_tier_change(Change::Add(add), dry_run).await?.warnings)
     }
@@ -213,7 +207,7 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`, `NotFound`, `Invalid` if backups are copied to the tier, `Conflict` if it is read-only.
-    pub async fn remove_tier(&self, name: &str, dry_run: bool) -> Result<(), Error> {
+    pub async fn remove(self, name: &str, dry_run: bool) -> Result<(), Error> {
         self.change_tiers(Change::Remove(name.to_owned()), dry_run).await
     }
 
@@ -221,7 +215,7 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`, `NotFound`.
-    pub async fn verify_tier(&self, name: &str) -> Result<(), Error> {
+    pub async fn verify(self, name: &str) -> Result<(), Error> {
         self.change_tiers(Change::Verify(name.to_owned()), false).await
     }
 
@@ -232,7 +226,7 @@ impl Client {
     /// # Errors
     /// `Denied`, `NotFound`. `Conflict` if the recovery is unconfirmed, or if there are
     /// [`Takeover::foreign_writes`] and neither `force` nor `dry_run` is set.
-    pub async fn take_over_tier(&self, name: &str, force: bool, dry_run: bool) -> Result<Option<Takeover>, Error> {
+    pub async fn take_over(self, name: &str, force: bool, dry_run: bool) -> Result<Option<Takeover>, Error> {
         let change = Change::TakeOver(wire::TakeOver { name: name.to_owned(), force });
         let found = self.request_tier_change(change, dry_run).await?.takeover;
         Ok(found.map(|wire::Takeover { objects, bytes, foreign_writes, unexamined_objects }| Takeover {
@@ -243,13 +237,13 @@ impl Client {
         }))
     }
 
-    async fn change_tiers(&self, change: Change, dry_run: bool) -> Result<(), Error> {
+    async fn change_tiers(self, change: Change, dry_run: bool) -> Result<(), Error> {
         self.request_tier_change(change, dry_run).await.map(drop)
     }
 
-    async fn request_tier_change(&self, change: Change, dry_run: bool) -> Result<wire::ChangeTiersReply, Error> {
+    async fn request_tier_change(self, change: Change, dry_run: bool) -> Result<wire::ChangeTiersReply, Error> {
         let request = wire::ChangeTiersRequest { change: Some(wire::Change { change: Some(change) }), dry_run };
-        let spec = CallSpec::leader("change tiers", self.0.supernodes()).within(CHANGE_TIMEOUT);
-        self.change_with(spec, request).await
+        let spec = CallSpec::leader("change tiers", self.0.0.supernodes()).within(CHANGE_TIMEOUT);
+        self.0.change_with(spec, request).await
     }
 }

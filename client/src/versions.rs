@@ -19,9 +19,9 @@ use proto::objects::{PAGE_ITEMS_MAX, key_of_path};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::client::Client;
 use crate::copy::{Copied, CopyOptions, bucket_of};
 use crate::error::Error;
+use crate::handles::Versions;
 use crate::json;
 use crate::names::Pages;
 
@@ -124,22 +124,22 @@ enum KeyFilter<'a> {
     Prefix(&'a str),
 }
 
-impl Client {
+impl<'a> Versions<'a> {
     /// Returns the history settings of `bucket`.
     ///
     /// # Errors
     /// `NotFound`, `Denied` if the caller has no right in the bucket.
-    pub async fn history_settings(&self, bucket: &str) -> Result<HistorySettings, Error> {
+    pub async fn history_settings(self, bucket: &str) -> Result<HistorySettings, Error> {
         let request = wire::GetBucketSettingsRequest { bucket: bucket.to_owned(), ..Default::default() };
-        Ok(self.objects().bucket_settings(request).await?.settings.unwrap_or_default().into())
+        Ok(self.0.objects().bucket_settings(request).await?.settings.unwrap_or_default().into())
     }
 
-    /// Like [`Client::history_settings`], for a bucket that an earlier request has found. Returns `None` if the bucket
-    /// no longer exists, or the caller has lost access to it.
+    /// Like [`Versions::history_settings`], for a bucket that an earlier request has found. Returns `None` if the
+    /// bucket no longer exists, or the caller has lost access to it.
     ///
     /// # Errors
     /// No server answers.
-    pub async fn find_history_settings(&self, bucket: &str) -> Result<Option<HistorySettings>, Error> {
+    pub async fn find_history_settings(self, bucket: &str) -> Result<Option<HistorySettings>, Error> {
         match self.history_settings(bucket).await {
             Err(error) if error.kind() == Kind::NotFound || error.is_denied() => Ok(None),
             result => result.map(Some),
@@ -148,16 +148,16 @@ impl Client {
 
     /// Lists the versions and delete markers of the file at `path`, newest first, page by page. The list is empty if
     /// the path has neither a file nor a history. A page has at most `page_entries_max` entries (default 1000).
-    pub fn versions(&self, path: &RemotePath, page_entries_max: Option<NonZeroU32>) -> Pages<FileVersion> {
-        let (client, path) = (self.clone(), path.clone());
+    pub fn list(self, path: &RemotePath, page_entries_max: Option<NonZeroU32>) -> Pages<FileVersion> {
+        let (client, path) = (self.0.clone(), path.clone());
         Pages::new(move |token| {
             let (client, path) = (client.clone(), path.clone());
             async move {
-                let Some(key) = client.key_of_alias(&path).await? else {
-                    return client.version_page(&path, KeyFilter::AtPath, &token, page_entries_max).await;
+                let Some(key) = client.versions().key_of_alias(&path).await? else {
+                    return client.versions().version_page(&path, KeyFilter::AtPath, &token, page_entries_max).await;
                 };
                 let (mut page, next) =
-                    client.version_page(&path, KeyFilter::Prefix(&key), &token, page_entries_max).await?;
+                    client.versions().version_page(&path, KeyFilter::Prefix(&key), &token, page_entries_max).await?;
                 let is_last = page.last().is_none_or(|version| version.key != key);
                 page.retain(|version| version.key == key);
                 Ok((page, if is_last { String::new() } else { next }))
@@ -165,19 +165,21 @@ impl Client {
         })
     }
 
-    /// Like [`Client::versions`], for all files below a directory or bucket, in order of key. The directory need not
+    /// Like [`Versions::list`], for all files below a directory or bucket, in order of key. The directory need not
     /// exist any more.
-    pub fn versions_below(&self, directory: &RemotePath, page_entries_max: Option<NonZeroU32>) -> Pages<FileVersion> {
-        let (client, directory) = (self.clone(), directory.clone());
+    pub fn list_below(self, directory: &RemotePath, page_entries_max: Option<NonZeroU32>) -> Pages<FileVersion> {
+        let (client, directory) = (self.0.clone(), directory.clone());
         Pages::new(move |token| {
             let (client, directory, prefix) = (client.clone(), directory.clone(), key_prefix(&directory));
-            async move { client.version_page(&directory, KeyFilter::Prefix(&prefix), &token, page_entries_max).await }
+            async move {
+                client.versions().version_page(&directory, KeyFilter::Prefix(&prefix), &token, page_entries_max).await
+            }
         })
     }
 
     /// Returns one page of versions in the bucket of `path`, and the token of the next page.
     async fn version_page(
-        &self,
+        self,
         path: &RemotePath,
         keys: KeyFilter<'_>,
         token: &str,
@@ -193,7 +195,7 @@ impl Client {
             KeyFilter::AtPath => request.path = path.to_string(),
             KeyFilter::Prefix(prefix) => prefix.clone_into(&mut request.prefix),
         }
-        let reply = self.objects().list(request).await?;
+        let reply = self.0.objects().list(request).await?;
         let next = if reply.truncated { page_token(&reply.next_key, reply.next_version) } else { String::new() };
         Ok((reply.objects.into_iter().map(FileVersion::try_from).collect::<Result<_, _>>()?, next))
     }
@@ -203,8 +205,8 @@ impl Client {
     ///
     /// # Errors
     /// `NotFound` if the file has no such version, `Denied`, `Full` if the copy exceeds a quota.
-    pub async fn restore_version(&self, path: &RemotePath, version: VersionId) -> Result<Copied, Error> {
-        self.copy(path, path, CopyOptions { version: Some(version), ..CopyOptions::default() }).await
+    pub async fn restore(self, path: &RemotePath, version: VersionId) -> Result<Copied, Error> {
+        self.0.files().copy(path, path, CopyOptions { version: Some(version), ..CopyOptions::default() }).await
     }
 
     /// Moves a version of the file at `path` to the trash, or removes a delete marker. If that entry was the latest,
@@ -212,7 +214,7 @@ impl Client {
     ///
     /// # Errors
     /// `NotFound` if the file has no such version, `Denied`, `Conflict` (`E_LOCKED`) if object lock protects it.
-    pub async fn delete_version(&self, path: &RemotePath, version: VersionId) -> Result<(), Error> {
+    pub async fn delete(self, path: &RemotePath, version: VersionId) -> Result<(), Error> {
         if path.components().count() < 2 {
             return Err(Error::NotAFile(path.clone()));
         }
@@ -221,7 +223,7 @@ impl Client {
             let key = self.key_of_alias(path).await?;
             let key = key.unwrap_or_else(|| key_of_path(path));
             let change = deletion(bucket_of(path)?, key, version);
-            if self.objects().change(change).await?.version != 0 {
+            if self.0.objects().change(change).await?.version != 0 {
                 return Ok(());
             }
         }
@@ -231,19 +233,19 @@ impl Client {
         })
     }
 
-    /// Deletes each of `versions` in order, like [`Client::delete_version`], but batches the requests. A version that
+    /// Deletes each of `versions` in order, like [`Versions::delete`], but batches the requests. A version that
     /// no longer exists is not an error.
     ///
     /// # Errors
     /// The first refusal. The other versions are deleted nevertheless.
-    pub async fn delete_versions(&self, versions: &[FileVersion]) -> Result<(), Error> {
+    pub async fn delete_all(self, versions: &[FileVersion]) -> Result<(), Error> {
         let change = |listed: &FileVersion| Ok(deletion(bucket_of(&listed.path)?, listed.key.clone(), listed.version));
         let changes = versions.iter().map(change).collect::<Result<_, Error>>()?;
-        self.objects().change_all(changes).await?.into_iter().try_for_each(|outcome| outcome.map(drop))
+        self.0.objects().change_all(changes).await?.into_iter().try_for_each(|outcome| outcome.map(drop))
     }
 
     /// The key of the existing or deleted file at `path`, if its name has the form of an alias.
-    fn key_of_alias<'a>(&'a self, path: &'a RemotePath) -> BoxFuture<'a, Result<Option<String>, Error>> {
+    fn key_of_alias(self, path: &'a RemotePath) -> BoxFuture<'a, Result<Option<String>, Error>> {
         Box::pin(async move {
             let (Some(directory), Some(start)) = (path.parent(), path.name().and_then(start_of_aliased_key)) else {
                 return Ok(None);

@@ -1,6 +1,6 @@
 //! Webhooks: HTTP servers that receive the changes of buckets as S3 events. All calls need an administrator.
 //!
-//! A bucket selects its events through the S3 API, or with the action `set_notifications` of [`crate::objects`].
+//! A bucket selects its events through the S3 API, or with the action `set_notifications` of `objects.proto`.
 
 use std::time::Duration;
 
@@ -13,13 +13,13 @@ use proto::webhooks::{SECRET_PREFIX, arn};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Webhooks;
 use crate::routing::CallSpec;
 
 const GENERATED_KEY_BYTES: usize = 32;
 
-/// The settings for [`Client::add_webhook`].
+/// The settings for [`Webhooks::add`].
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct NewWebhook {
@@ -105,14 +105,14 @@ impl From<wire::WebhookStatus> for WebhookStatus {
     }
 }
 
-impl Client {
+impl Webhooks<'_> {
     /// Lists the webhooks in order of name.
     ///
     /// # Errors
     /// `Denied`.
-    pub async fn list_webhooks(&self) -> Result<Vec<WebhookStatus>, Error> {
-        let spec = CallSpec::leader("list webhooks", self.0.supernodes());
-        let reply = self.0.ask(spec, wire::ListWebhooksRequest {}).await?;
+    pub async fn list(self) -> Result<Vec<WebhookStatus>, Error> {
+        let spec = CallSpec::leader("list webhooks", self.0.0.supernodes());
+        let reply = self.0.0.ask(spec, wire::ListWebhooksRequest {}).await?;
         Ok(reply.webhooks.into_iter().map(WebhookStatus::from).collect())
     }
 
@@ -121,7 +121,7 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`, `Invalid`, `Conflict` if the webhook exists with other settings.
-    pub async fn add_webhook(&self, new: NewWebhook, dry_run: bool) -> Result<Option<String>, Error> {
+    pub async fn add(self, new: NewWebhook, dry_run: bool) -> Result<Option<String>, Error> {
         let is_generated = new.secret.is_none();
         let secret = new.secret.unwrap_or_else(generate_secret);
         // The supernodes refuse a timeout outside their range, but would read 0 as the default.
@@ -143,7 +143,7 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`, `NotFound`, `Conflict` if a rule names the webhook.
-    pub async fn remove_webhook(&self, name: &str, force: bool, dry_run: bool) -> Result<(), Error> {
+    pub async fn remove(self, name: &str, force: bool, dry_run: bool) -> Result<(), Error> {
         self.change_webhook(name, Action::Remove(wire::Remove { force }), dry_run).await.map(drop)
     }
 
@@ -152,18 +152,18 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`, `NotFound`.
-    pub async fn resume_webhook(&self, name: &str, discard_backlog: bool, dry_run: bool) -> Result<(), Error> {
+    pub async fn resume(self, name: &str, discard_backlog: bool, dry_run: bool) -> Result<(), Error> {
         self.change_webhook(name, Action::Resume(wire::Resume { discard_backlog }), dry_run).await.map(drop)
     }
 
     async fn change_webhook(
-        &self,
+        self,
         name: &str,
         action: Action,
         dry_run: bool,
     ) -> Result<wire::ChangeWebhookReply, Error> {
         let change = Some(wire::Change { name: name.to_owned(), action: Some(action) });
-        self.change("change webhook", wire::ChangeWebhookRequest { change, dry_run }).await
+        self.0.change("change webhook", wire::ChangeWebhookRequest { change, dry_run }).await
     }
 }
 

@@ -8,8 +8,8 @@ use serde::{Serialize, Serializer};
 use time::UtcDateTime;
 use utoipa::ToSchema;
 
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Audit;
 
 /// Selects the records that match all fields. The default selects every record.
 #[derive(Clone, Debug, Default)]
@@ -74,7 +74,7 @@ fn serialize_outcome<S: Serializer>(denied: &bool, serializer: S) -> Result<S::O
     serializer.serialize_str(if *denied { "denied" } else { "ok" })
 }
 
-/// The result of [`Client::read_audit`].
+/// The result of [`Audit::read`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct AuditPage {
@@ -86,12 +86,12 @@ pub struct AuditPage {
     pub more: bool,
 }
 
-impl Client {
+impl Audit<'_> {
     /// Admin: reads one page of the records whose sequence number is above `after`; 0 starts at the oldest record.
     ///
     /// # Errors
     /// `Denied`.
-    pub async fn read_audit(&self, filter: &AuditFilter, after: u64) -> Result<AuditPage, Error> {
+    pub async fn read(self, filter: &AuditFilter, after: u64) -> Result<AuditPage, Error> {
         let request = wire::ReadAuditRequest {
             after,
             user: filter.user.clone().unwrap_or_default(),
@@ -101,7 +101,7 @@ impl Client {
             action: filter.action.clone().unwrap_or_default(),
             denied_only: filter.denied_only,
         };
-        let reply = self.read("read audit log", request).await?;
+        let reply = self.0.read("read audit log", request).await?;
         let records = reply.records.into_iter().map(AuditRecord::from).collect();
         Ok(AuditPage { records, position: reply.position.max(after), more: reply.more })
     }
@@ -110,9 +110,9 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`.
-    pub async fn last_audit_sequence(&self) -> Result<u64, Error> {
+    pub async fn last_sequence(self) -> Result<u64, Error> {
         let request = wire::ReadAuditRequest { after: u64::MAX, ..wire::ReadAuditRequest::default() };
-        Ok(self.read("read audit log", request).await?.position)
+        Ok(self.0.read("read audit log", request).await?.position)
     }
 }
 

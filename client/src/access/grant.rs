@@ -9,8 +9,8 @@ use utoipa::ToSchema;
 use utoipa::openapi::{ObjectBuilder, Type};
 
 use super::{AccessKey, Right, Rights, parse_path};
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Grants;
 use crate::json;
 use crate::names::Pages;
 
@@ -116,7 +116,7 @@ pub struct Explanation {
     pub key: Option<AccessKey>,
 }
 
-impl Client {
+impl Grants<'_> {
     /// Adds and removes rights of `grantee` at `path` in one step. A right in both `add` and `remove` is added. A grant
     /// left without rights is deleted. Needs the manage right. Returns whether the grant changed.
     ///
@@ -125,8 +125,8 @@ impl Client {
     /// # Errors
     /// `Denied`, `NotFound` for the bucket or the grantee, `Invalid` for `/` or a file, `Full` if the bucket has too
     /// many grants. A grant to everyone is refused where public access is forbidden.
-    pub async fn change_grant(
-        &self,
+    pub async fn change(
+        self,
         path: &RemotePath,
         grantee: &Grantee,
         add: Rights,
@@ -135,13 +135,13 @@ impl Client {
         self.send_grant_change(wire::GrantKind::Unspecified, path, grantee, add, remove).await
     }
 
-    /// Like [`Client::change_grant`], for the grant of one `kind` alone.
+    /// Like [`Grants::change`], for the grant of one `kind` alone.
     ///
     /// # Errors
     /// Also `NotFound` for a new share if nothing is at `path`, `Invalid` for a share of a bucket, and
     /// `E_FEATURE_LEVEL` for a share below feature level 22.
-    pub async fn change_grant_of_kind(
-        &self,
+    pub async fn change_of_kind(
+        self,
         kind: GrantKind,
         path: &RemotePath,
         grantee: &Grantee,
@@ -149,10 +149,10 @@ impl Client {
         remove: Rights,
     ) -> Result<bool, Error> {
         if kind != GrantKind::Path {
-            self.0.require_new_level("shares that belong to a file or directory").await?;
+            self.0.0.require_new_level("shares that belong to a file or directory").await?;
         }
         let kind = match kind {
-            GrantKind::Path if self.0.has_new_level().await? => wire::GrantKind::Path,
+            GrantKind::Path if self.0.0.has_new_level().await? => wire::GrantKind::Path,
             // No other kind exists yet.
             GrantKind::Path => wire::GrantKind::Unspecified,
             GrantKind::Share => wire::GrantKind::Entry,
@@ -162,7 +162,7 @@ impl Client {
     }
 
     async fn send_grant_change(
-        &self,
+        self,
         kind: wire::GrantKind,
         path: &RemotePath,
         grantee: &Grantee,
@@ -181,27 +181,27 @@ impl Client {
             remove: remove.bits(),
             kind: kind.into(),
         };
-        Ok(self.change("change grant", request).await?.changed)
+        Ok(self.0.change("change grant", request).await?.changed)
     }
 
     /// Lists the grants that the caller manages or holds at or below `path`.
-    pub fn list_grants(&self, path: &RemotePath) -> Pages<Grant> {
+    pub fn list(self, path: &RemotePath) -> Pages<Grant> {
         self.grant_pages(path, wire::ListGrantsRequest::default())
     }
 
     /// Lists the grants to the caller and their groups at or below `path`, in the buckets of other users.
-    pub fn list_held_grants(&self, path: &RemotePath) -> Pages<Grant> {
+    pub fn list_held(self, path: &RemotePath) -> Pages<Grant> {
         self.grant_pages(path, wire::ListGrantsRequest { held: true, ..wire::ListGrantsRequest::default() })
     }
 
     /// Lists the grants to everyone at `path` and its ancestors, and those below it where the caller has a right of
     /// their own. Includes suspended grants.
-    pub fn list_public_grants(&self, path: &RemotePath) -> Pages<Grant> {
+    pub fn list_public(self, path: &RemotePath) -> Pages<Grant> {
         self.grant_pages(path, wire::ListGrantsRequest { everyone: true, ..wire::ListGrantsRequest::default() })
     }
 
-    fn grant_pages(&self, path: &RemotePath, filter: wire::ListGrantsRequest) -> Pages<Grant> {
-        let client = self.clone();
+    fn grant_pages(self, path: &RemotePath, filter: wire::ListGrantsRequest) -> Pages<Grant> {
+        let client = self.0.clone();
         let path = path.to_string();
         let wire::ListGrantsRequest { everyone, held, .. } = filter;
         Pages::new(move |page_token| {
@@ -218,9 +218,9 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`, `NotFound`.
-    pub async fn explain_rights(&self, path: &RemotePath, user: Option<&str>) -> Result<Explanation, Error> {
+    pub async fn explain_rights(self, path: &RemotePath, user: Option<&str>) -> Result<Explanation, Error> {
         let request = wire::ExplainRequest { path: path.to_string(), user: user.unwrap_or_default().to_owned() };
-        let reply = self.read("explain rights", request).await?;
+        let reply = self.0.read("explain rights", request).await?;
         Ok(Explanation {
             path: path.clone(),
             user: reply.user,

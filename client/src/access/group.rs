@@ -4,8 +4,8 @@ use proto::access::v1 as wire;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Groups;
 use crate::names::Pages;
 
 /// A set of users who receive grants together.
@@ -17,38 +17,38 @@ pub struct Group {
     pub members: Vec<String>,
 }
 
-impl Client {
+impl Groups<'_> {
     /// Admin: creates an empty group.
     ///
     /// # Errors
     /// `Denied`, `Conflict` if the name is taken, `Invalid` for a bad name, `Full` if there are too many groups.
-    pub async fn create_group(&self, name: &str) -> Result<(), Error> {
+    pub async fn create(self, name: &str) -> Result<(), Error> {
         let request = wire::CreateGroupRequest { name: name.to_owned() };
-        self.change("create group", request).await.map(drop)
+        self.0.change("create group", request).await.map(drop)
     }
 
     /// Admin: deletes a group and its grants.
     ///
     /// # Errors
     /// `Denied`, `NotFound`.
-    pub async fn delete_group(&self, name: &str) -> Result<(), Error> {
+    pub async fn delete(self, name: &str) -> Result<(), Error> {
         let request = wire::DeleteGroupRequest { name: name.to_owned() };
-        self.change("delete group", request).await.map(drop)
+        self.0.change("delete group", request).await.map(drop)
     }
 
     /// Admin: adds and removes members in one step. A user in both lists is added. Returns whether the group changed.
     ///
     /// # Errors
     /// `Denied`, `NotFound` for the group or a user, `Full` if a user is in too many groups.
-    pub async fn change_members(&self, group: &str, add: &[String], remove: &[String]) -> Result<bool, Error> {
+    pub async fn change_members(self, group: &str, add: &[String], remove: &[String]) -> Result<bool, Error> {
         let request =
             wire::ChangeMembersRequest { group: group.to_owned(), add: add.to_vec(), remove: remove.to_vec() };
-        Ok(self.change("change members", request).await?.changed)
+        Ok(self.0.change("change members", request).await?.changed)
     }
 
     /// Lists all groups if the caller is an admin, and otherwise the caller's groups. `name` selects one group.
-    pub fn list_groups(&self, name: Option<&str>) -> Pages<Group> {
-        let (client, name) = (self.clone(), name.unwrap_or_default().to_owned());
+    pub fn list(self, name: Option<&str>) -> Pages<Group> {
+        let (client, name) = (self.0.clone(), name.unwrap_or_default().to_owned());
         Pages::new(move |page_token| {
             let (client, request) = (client.clone(), wire::ListGroupsRequest { name: name.clone(), page_token });
             async move {

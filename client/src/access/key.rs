@@ -13,6 +13,7 @@ use utoipa::ToSchema;
 use super::{KeyCredentials, Right, Rights, parse_path};
 use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Keys;
 use crate::json;
 use crate::names::Login;
 
@@ -76,11 +77,11 @@ impl NewKey {
     }
 }
 
-/// The result of [`Client::create_key`].
+/// The result of [`Keys::create`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct CreatedKey {
-    /// The key as [`Client::list_keys`] returns it.
+    /// The key as [`Keys::list`] returns it.
     pub key: AccessKey,
     /// The id and the secret. No other call returns the secret.
     pub credentials: KeyCredentials,
@@ -98,13 +99,15 @@ impl Client {
     pub async fn login_with_key(&self, credentials: KeyCredentials) -> Result<Login, Error> {
         self.0.login_with_key(credentials).await?.try_into()
     }
+}
 
+impl Keys<'_> {
     /// Creates an access key.
     ///
     /// # Errors
     /// `Denied` if the caller uses an access key, `NotFound` if the user has no right at or below the path, `Full` if
     /// the user has too many keys, `Conflict` if a different key has the chosen id.
-    pub async fn create_key(&self, key: NewKey) -> Result<CreatedKey, Error> {
+    pub async fn create(self, key: NewKey) -> Result<CreatedKey, Error> {
         let chosen = key.credentials.as_ref();
         // The supernodes would take two empty values as a request for a random key.
         if chosen.is_some_and(|chosen| chosen.id().is_empty()) {
@@ -120,7 +123,7 @@ impl Client {
             access_key_id: chosen.map(KeyCredentials::id).unwrap_or_default().to_owned(),
             secret_access_key: chosen.map(KeyCredentials::secret).unwrap_or_default().to_owned(),
         };
-        let reply = self.change("create key", request).await?;
+        let reply = self.0.change("create key", request).await?;
         let key: AccessKey = reply.key.ok_or_else(|| Error::protocol("a secret without its access key"))?.try_into()?;
         Ok(CreatedKey {
             credentials: KeyCredentials::new(&key.id, reply.secret_access_key),
@@ -133,9 +136,9 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`, `NotFound`.
-    pub async fn list_keys(&self, user: Option<&str>) -> Result<Vec<AccessKey>, Error> {
+    pub async fn list(self, user: Option<&str>) -> Result<Vec<AccessKey>, Error> {
         let request = wire::ListKeysRequest { user: user.unwrap_or_default().to_owned() };
-        let reply = self.read("list keys", request).await?;
+        let reply = self.0.read("list keys", request).await?;
         reply.keys.into_iter().map(AccessKey::try_from).collect()
     }
 
@@ -143,9 +146,9 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`, `NotFound`.
-    pub async fn revoke_key(&self, id: &str) -> Result<(), Error> {
+    pub async fn revoke(self, id: &str) -> Result<(), Error> {
         let request = wire::RevokeKeyRequest { access_key_id: id.to_owned() };
-        self.change("revoke key", request).await.map(drop)
+        self.0.change("revoke key", request).await.map(drop)
     }
 }
 

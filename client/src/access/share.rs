@@ -14,8 +14,8 @@ use proto::error::{ErrorCode, RpcError};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Shares;
 use crate::names::Pages;
 
 const LIFETIME_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -103,17 +103,17 @@ impl NewShare {
     }
 }
 
-/// The result of [`Client::create_share`].
+/// The result of [`Shares::create`].
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct CreatedShare {
-    /// The link as [`Client::list_shares`] returns it.
+    /// The link as [`Shares::list`] returns it.
     pub share: Share,
     /// The last component of the link's URL, `GATEWAY/s/SECRET`. No other call returns it.
     pub secret: String,
 }
 
-/// The result of [`Client::open_share`].
+/// The result of [`Shares::open`].
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct OpenedShare {
@@ -126,13 +126,13 @@ pub struct OpenedShare {
     pub unlock: String,
 }
 
-impl Client {
+impl Shares<'_> {
     /// Creates a share link. The caller needs `read` for a file, `list` and `read` for a directory, or `write` for an
     /// upload link.
     ///
     /// # Errors
     /// `Denied`, `NotFound`, `Invalid`, `Conflict` for an upload link to a file, `Full` if the user has too many links.
-    pub async fn create_share(&self, share: NewShare) -> Result<CreatedShare, Error> {
+    pub async fn create(self, share: NewShare) -> Result<CreatedShare, Error> {
         let call = "create share link";
         if let Some(Password(password)) = &share.password {
             // The supernodes would take an empty password as none.
@@ -141,7 +141,7 @@ impl Client {
                 source: Box::new(RpcError::new(Kind::Invalid, ErrorCode::Password, reason)),
             })?;
         }
-        let random = format!("{:032x}", u128::from_be_bytes(self.0.settings.seams.random.bytes()));
+        let random = format!("{:032x}", u128::from_be_bytes(self.0.0.settings.seams.random.bytes()));
         let request = wire::CreateShareRequest {
             path: share.path.to_string(),
             lifetime_millis: u64::try_from(share.lifetime.as_millis()).unwrap_or(u64::MAX),
@@ -152,8 +152,8 @@ impl Client {
             password: share.password.map(|password| password.0).unwrap_or_default(),
         };
         let share = Share::from(match request.password.is_empty() {
-            true => self.change(call, request).await?,
-            false => self.change_with(self.password_call_spec(call), request).await?,
+            true => self.0.change(call, request).await?,
+            false => self.0.change_with(self.0.password_call_spec(call), request).await?,
         });
         Ok(CreatedShare { secret: format!("{}-{random}", share.id), share })
     }
@@ -163,15 +163,15 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`, `NotFound`.
-    pub async fn list_shares(&self, user: Option<&str>) -> Result<Vec<Share>, Error> {
+    pub async fn list(self, user: Option<&str>) -> Result<Vec<Share>, Error> {
         let request = wire::ListSharesRequest { user: user.unwrap_or_default().to_owned() };
-        let reply = self.read("list share links", request).await?;
+        let reply = self.0.read("list share links", request).await?;
         Ok(reply.shares.into_iter().map(Share::from).collect())
     }
 
     /// Lists the unexpired links at or below `path` that the caller has created or manages, sorted by path.
-    pub fn list_shares_below(&self, path: &RemotePath) -> Pages<Share> {
-        let (client, path) = (self.clone(), path.to_string());
+    pub fn list_below(self, path: &RemotePath) -> Pages<Share> {
+        let (client, path) = (self.0.clone(), path.to_string());
         Pages::new(move |page_token| {
             let (client, request) = (client.clone(), wire::ListSharesBelowRequest { path: path.clone(), page_token });
             async move {
@@ -185,9 +185,9 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`, `NotFound`.
-    pub async fn revoke_share(&self, id: &str) -> Result<(), Error> {
+    pub async fn revoke(self, id: &str) -> Result<(), Error> {
         let request = wire::RevokeShareRequest { id: id.to_owned() };
-        self.change("revoke share link", request).await.map(drop)
+        self.0.change("revoke share link", request).await.map(drop)
     }
 
     /// Exchanges a link's secret for a token, and optionally counts one download in the same step.
@@ -196,12 +196,7 @@ impl Client {
     /// `Denied` without a gateway's certificate. `NotFound` with `E_SHARE_ENDED` if the link has expired or is used up,
     /// and with `E_SHARE_NOT_FOUND` if it is unusable for another reason. `Denied` with `E_SHARE_PASSWORD` if `proof`
     /// is wrong, and `Busy` with `E_LOGIN_DELAYED` after too many wrong passwords.
-    pub async fn open_share(
-        &self,
-        secret: &str,
-        proof: ShareProof<'_>,
-        count_download: bool,
-    ) -> Result<OpenedShare, Error> {
+    pub async fn open(self, secret: &str, proof: ShareProof<'_>, count_download: bool) -> Result<OpenedShare, Error> {
         let (id, secret) = secret.split_once('-').unwrap_or_default();
         let (password, unlock) = match proof {
             ShareProof::Password(password) => (password.to_owned(), String::new()),
@@ -211,9 +206,9 @@ impl Client {
             wire::OpenShareRequest { id: id.to_owned(), secret: secret.to_owned(), count_download, password, unlock };
         let call = "open share link";
         let reply = match count_download {
-            _ if !request.password.is_empty() => self.change_with(self.password_call_spec(call), request).await?,
-            true => self.change(call, request).await?,
-            false => self.read(call, request).await?,
+            _ if !request.password.is_empty() => self.0.change_with(self.0.password_call_spec(call), request).await?,
+            true => self.0.change(call, request).await?,
+            false => self.0.read(call, request).await?,
         };
         let share = reply.share.ok_or_else(|| Error::protocol("a token without its share link"))?;
         Ok(OpenedShare { share: share.into(), token: reply.token, unlock: reply.unlock })

@@ -6,15 +6,15 @@ use proto::buckets::v1 as wire;
 
 use super::config::{BucketConfig, ConfigureMode};
 use super::details::BucketDetails;
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Buckets;
 
-impl Client {
+impl<'a> Buckets<'a> {
     /// Lists all buckets if the caller is an admin, and otherwise those in which the caller has a right.
     ///
     /// # Errors
     /// `Denied` without a valid token.
-    pub async fn list_bucket_details(&self) -> Result<Vec<BucketDetails>, Error> {
+    pub async fn list_details(self) -> Result<Vec<BucketDetails>, Error> {
         self.query_buckets(None).await
     }
 
@@ -22,7 +22,7 @@ impl Client {
     ///
     /// # Errors
     /// `Denied` without a valid token.
-    pub async fn find_bucket(&self, name: &str) -> Result<Option<BucketDetails>, Error> {
+    pub async fn find(self, name: &str) -> Result<Option<BucketDetails>, Error> {
         Ok(self.query_buckets(Some(name)).await?.pop())
     }
 
@@ -32,8 +32,8 @@ impl Client {
     /// `Denied`; `NotFound` for the bucket, the owner or the tier; `Invalid` for a bad name or value; `Conflict` if the
     /// name is taken, if the change would undo object lock, or if no cluster has enough nodes for the erasure code;
     /// `Full` if the bucket exceeds the owner's limits.
-    pub async fn configure_bucket(
-        &self,
+    pub async fn configure(
+        self,
         name: &str,
         config: &BucketConfig,
         mode: ConfigureMode,
@@ -41,25 +41,20 @@ impl Client {
         self.send_config(name, config, mode, false).await?.ok_or_else(|| Error::protocol("a reply without a bucket"))
     }
 
-    /// Checks whether [`Client::configure_bucket`] would succeed, and changes nothing.
+    /// Checks whether [`Buckets::configure`] would succeed, and changes nothing.
     ///
     /// # Errors
-    /// The same as for [`Client::configure_bucket`].
-    pub async fn check_bucket_config(
-        &self,
-        name: &str,
-        config: &BucketConfig,
-        mode: ConfigureMode,
-    ) -> Result<(), Error> {
+    /// The same as for [`Buckets::configure`].
+    pub async fn check_config(self, name: &str, config: &BucketConfig, mode: ConfigureMode) -> Result<(), Error> {
         self.send_config(name, config, mode, true).await.map(drop)
     }
 
-    /// Admin: changes an existing bucket with [`Client::configure_bucket`].
+    /// Admin: changes an existing bucket with [`Buckets::configure`].
     ///
     /// # Errors
-    /// The same as for [`Client::configure_bucket`].
-    pub async fn update_bucket(&self, name: &str, change: BucketConfig) -> Result<BucketDetails, Error> {
-        self.configure_bucket(name, &change, ConfigureMode::Change).await
+    /// The same as for [`Buckets::configure`].
+    pub async fn update(self, name: &str, change: BucketConfig) -> Result<BucketDetails, Error> {
+        self.configure(name, &change, ConfigureMode::Change).await
     }
 
     /// Deletes a bucket and its grants. The caller must be its owner or an admin.
@@ -67,17 +62,17 @@ impl Client {
     /// # Errors
     /// `Denied`, `NotFound`, `Conflict` if the bucket has files, trash or snapshots, `Busy` while an emptied trash is
     /// still being released.
-    pub async fn delete_bucket(&self, name: &str) -> Result<(), Error> {
+    pub async fn delete(self, name: &str) -> Result<(), Error> {
         let request = proto::access::v1::DeleteBucketRequest { name: name.to_owned() };
-        self.change("delete bucket", request).await.map(drop)
+        self.0.change("delete bucket", request).await.map(drop)
     }
 
-    fn query_buckets<'a>(&'a self, name: Option<&'a str>) -> BoxFuture<'a, Result<Vec<BucketDetails>, Error>> {
+    fn query_buckets(self, name: Option<&'a str>) -> BoxFuture<'a, Result<Vec<BucketDetails>, Error>> {
         Box::pin(async move {
             let (mut buckets, mut page_token) = (Vec::new(), String::new());
             loop {
                 let request = wire::ListBucketConfigsRequest { name: name.map(str::to_owned), page_token };
-                let page = self.read("list buckets", request).await?;
+                let page = self.0.read("list buckets", request).await?;
                 buckets.extend(page.buckets.into_iter().map(BucketDetails::from));
                 page_token = page.next_page_token;
                 if page_token.is_empty() {
@@ -89,12 +84,12 @@ impl Client {
 
     /// Returns `None` after a dry run.
     fn send_config(
-        &self,
+        self,
         name: &str,
         config: &BucketConfig,
         mode: ConfigureMode,
         dry_run: bool,
-    ) -> BoxFuture<'_, Result<Option<BucketDetails>, Error>> {
+    ) -> BoxFuture<'a, Result<Option<BucketDetails>, Error>> {
         let encoded = wire::BucketConfig::from(config.clone());
         let request = wire::ConfigureBucketRequest {
             name: name.to_owned(),
@@ -103,6 +98,6 @@ impl Client {
             create: mode == ConfigureMode::Create,
             dry_run,
         };
-        Box::pin(async move { Ok(self.change("configure bucket", request).await?.bucket.map(BucketDetails::from)) })
+        Box::pin(async move { Ok(self.0.change("configure bucket", request).await?.bucket.map(BucketDetails::from)) })
     }
 }

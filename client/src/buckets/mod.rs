@@ -1,6 +1,6 @@
 //! Buckets and their configuration.
 //!
-//! [`Client::configure_bucket`](crate::Client::configure_bucket) sets any part of a [`BucketConfig`] in one commit, and
+//! [`crate::handles::Buckets::configure`] sets any part of a [`BucketConfig`] in one commit, and
 //! [`BucketDetails`] reports all of it.
 
 mod calls;

@@ -81,7 +81,7 @@ impl Watcher {
     }
 
     /// Waits up to 15 s for a change, and otherwise returns an empty batch. Retries for as long as the supernodes are
-    /// unavailable or busy, and reports that to [`Client::on_wait`].
+    /// unavailable or busy, and reports that to [`crate::handles::Connection::on_wait`].
     ///
     /// # Errors
     /// The permanent errors of [`Watcher::read`].

@@ -4,6 +4,7 @@ use common::path::RemotePath;
 use futures::future::BoxFuture;
 
 use super::Client;
+use super::handles::Uploads;
 use crate::error::Error;
 use crate::model::Entry;
 use crate::upload::{self, AppendError, AppendOptions, Appended, Source};
@@ -16,7 +17,7 @@ impl Client {
     /// line of up to 128 KiB. A stream's lines are stored about a second after they arrive.
     ///
     /// # Errors
-    /// Those of [`Client::check_append`] and [`Client::upload`], with the number of bytes that were appended.
+    /// Those of [`Uploads::check_append`] and [`Client::upload`], with the number of bytes that were appended.
     pub fn append<'a>(
         &'a self,
         source: Source,
@@ -25,13 +26,15 @@ impl Client {
     ) -> BoxFuture<'a, Result<Appended, AppendError>> {
         upload::append(&self.0, source, path, options)
     }
+}
 
+impl<'a> Uploads<'a> {
     /// Returns the file that [`Client::append`] would extend; `None` if it would create one. Does not check the right
     /// to write.
     ///
     /// # Errors
     /// The path is in a snapshot, or is not a regular file with its content.
-    pub fn check_append<'a>(&'a self, path: &'a RemotePath) -> BoxFuture<'a, Result<Option<Entry>, Error>> {
-        upload::check_append(&self.0, path)
+    pub fn check_append(self, path: &'a RemotePath) -> BoxFuture<'a, Result<Option<Entry>, Error>> {
+        upload::check_append(&self.0.0, path)
     }
 }

@@ -5,22 +5,22 @@ use common::ids::UploadId;
 use common::path::RemotePath;
 use futures::future::BoxFuture;
 
-use super::Client;
+use super::handles::Uploads;
 use crate::error::Error;
 use crate::upload::chunked::progress::{self, UploadProgress};
 use crate::upload::{ChunkedOptions, ChunkedUpload};
 
-impl Client {
+impl<'a> Uploads<'a> {
     /// Opens an upload.
     ///
     /// # Errors
     /// The supernodes refuse the upload, or the file needs too many chunks.
-    pub fn open_chunked_upload<'a>(
-        &'a self,
+    pub fn open_chunked(
+        self,
         path: &'a RemotePath,
         options: ChunkedOptions,
     ) -> BoxFuture<'a, Result<ChunkedUpload, Error>> {
-        ChunkedUpload::open(&self.0, path, options)
+        ChunkedUpload::open(&self.0.0, path, options)
     }
 
     /// Continues a resumable upload. The caller must be the user who opened it, with the same access key if one was
@@ -28,8 +28,8 @@ impl Client {
     ///
     /// # Errors
     /// `NotFound` for an unknown upload. `NotResumable` if it has expired, or was aborted or refused.
-    pub fn continue_chunked_upload(&self, id: UploadId) -> BoxFuture<'_, Result<ChunkedUpload, Error>> {
-        ChunkedUpload::resume(&self.0, id)
+    pub fn continue_chunked(self, id: UploadId) -> BoxFuture<'a, Result<ChunkedUpload, Error>> {
+        ChunkedUpload::resume(&self.0.0, id)
     }
 
     /// Advances the offset of an open upload, and atomically adds or replaces `parts`. The upload's session must be
@@ -44,23 +44,23 @@ impl Client {
     /// - `Conflict` with `E_UPLOAD_ENDED` if the upload is no longer open.
     /// - `Invalid` if `to_offset` is less than `from_offset`, or if `header` or `parts` exceeds the limits above.
     /// - `Full` if the stored progress of all uploads of the user has reached 256 MiB.
-    pub async fn save_upload_progress(
-        &self,
+    pub async fn save_progress(
+        self,
         upload: UploadId,
         from_offset: u64,
         to_offset: u64,
         header: Bytes,
         parts: Vec<(u32, Bytes)>,
     ) -> Result<(), Error> {
-        progress::save(&self.0, upload, from_offset, to_offset, header, parts).await
+        progress::save(&self.0.0, upload, from_offset, to_offset, header, parts).await
     }
 
     /// Reads the progress of an upload, with the parts from index `first_part` on.
     ///
     /// # Errors
-    /// `NotFound` as for [`Client::save_upload_progress`], or if nothing was saved. `Conflict` with `E_UPLOAD_OFFSET`
+    /// `NotFound` as for [`Uploads::save_progress`], or if nothing was saved. `Conflict` with `E_UPLOAD_OFFSET`
     /// if the upload advanced between two pages of parts.
-    pub async fn load_upload_progress(&self, upload: UploadId, first_part: u32) -> Result<UploadProgress, Error> {
-        progress::load(&self.0, upload, first_part).await
+    pub async fn load_progress(self, upload: UploadId, first_part: u32) -> Result<UploadProgress, Error> {
+        progress::load(&self.0.0, upload, first_part).await
     }
 }

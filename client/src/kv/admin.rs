@@ -8,8 +8,8 @@ use proto::error::{ErrorCode, RpcError};
 use proto::kv::v1 as wire;
 
 use super::{StoreInfo, StoreState};
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Stores;
 use crate::routing::CallSpec;
 
 pub(super) const READY_POLL: Duration = Duration::from_millis(100);
@@ -57,13 +57,13 @@ impl StoreOptions {
     }
 }
 
-impl Client {
-    /// Admin: creates a store, and waits as [`Client::wait_for_store`] does.
+impl Stores<'_> {
+    /// Admin: creates a store, and waits as [`Stores::wait_for`] does.
     ///
     /// # Errors
     /// `Denied`, `Invalid`, `Conflict` if a store or a bucket has the name. With `E_KV_NOT_READY`, the store was still
     /// created.
-    pub async fn create_store(&self, name: &str, options: &StoreOptions) -> Result<StoreInfo, Error> {
+    pub async fn create(self, name: &str, options: &StoreOptions) -> Result<StoreInfo, Error> {
         let request = wire::CreateStoreRequest {
             name: name.to_owned(),
             owner: options.owner.clone().unwrap_or_default(),
@@ -72,8 +72,8 @@ impl Client {
             replicas: options.replicas,
             quota_bytes: options.quota.map(ByteCount::get),
         };
-        self.change("create store", request).await?;
-        self.wait_for_store(name).await
+        self.0.change("create store", request).await?;
+        self.wait_for(name).await
     }
 
     /// Waits until every shard has a leader and all its replicas, and the addresses for the Redis protocol are known.
@@ -81,11 +81,11 @@ impl Client {
     ///
     /// # Errors
     /// `NotFound`, `E_KV_LOST`, or `E_KV_NOT_READY` after [`crate::Limits::outcome_wait_max`].
-    pub async fn wait_for_store(&self, name: &str) -> Result<StoreInfo, Error> {
-        let (clock, wait_max) = (&self.0.settings.seams.clock, self.0.settings.limits.outcome_wait_max);
+    pub async fn wait_for(self, name: &str) -> Result<StoreInfo, Error> {
+        let (clock, wait_max) = (&self.0.0.settings.seams.clock, self.0.0.settings.limits.outcome_wait_max);
         let (begun, mut healthy_since) = (clock.now(), None);
         loop {
-            let reason = match self.store_info(name).await {
+            let reason = match self.info(name).await {
                 Ok(info) => match info.state {
                     StoreState::Healthy if !info.resp.is_empty() => return Ok(info),
                     StoreState::Healthy => {
@@ -120,7 +120,7 @@ impl Client {
     ///
     /// # Errors
     /// `Denied` without a valid token.
-    pub async fn stores(&self) -> Result<Vec<StoreInfo>, Error> {
+    pub async fn list(self) -> Result<Vec<StoreInfo>, Error> {
         self.list_stores("").await
     }
 
@@ -128,7 +128,7 @@ impl Client {
     ///
     /// # Errors
     /// `NotFound` if there is no such store, or if the caller has no right in it.
-    pub async fn store_info(&self, name: &str) -> Result<StoreInfo, Error> {
+    pub async fn info(self, name: &str) -> Result<StoreInfo, Error> {
         let found = self.list_stores(non_empty(name)?).await?.pop();
         found.ok_or_else(|| Error::protocol("an empty list for one store"))
     }
@@ -138,21 +138,21 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`, `NotFound`.
-    pub async fn set_store_quota(&self, name: &str, quota: Option<ByteCount>) -> Result<StoreInfo, Error> {
+    pub async fn set_quota(self, name: &str, quota: Option<ByteCount>) -> Result<StoreInfo, Error> {
         let request = wire::UpdateStoreRequest { name: name.to_owned(), quota_bytes: quota.map(ByteCount::get) };
-        self.change("update store", request).await?.try_into()
+        self.0.change("update store", request).await?.try_into()
     }
 
-    async fn list_stores(&self, name: &str) -> Result<Vec<StoreInfo>, Error> {
+    async fn list_stores(self, name: &str) -> Result<Vec<StoreInfo>, Error> {
         let reply = self.ask_for_stores(name).await?;
         reply.stores.into_iter().chain(reply.unregistered).map(StoreInfo::try_from).collect()
     }
 
-    pub(super) async fn ask_for_stores(&self, name: &str) -> Result<wire::ListStoresReply, Error> {
+    pub(super) async fn ask_for_stores(self, name: &str) -> Result<wire::ListStoresReply, Error> {
         // Only the leader receives the reports of the clusters.
-        let spec = CallSpec::leader("list stores", self.0.supernodes());
+        let spec = CallSpec::leader("list stores", self.0.0.supernodes());
         let request = wire::ListStoresRequest { name: name.to_owned() };
-        self.0.ask(spec, request).await
+        self.0.0.ask(spec, request).await
     }
 }
 

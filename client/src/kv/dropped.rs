@@ -8,8 +8,8 @@ use utoipa::ToSchema;
 
 use super::admin::READY_POLL;
 use super::{StoreInfo, StoreState};
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Stores;
 use crate::json;
 
 /// How long a restore waits for the report of the store's cluster.
@@ -49,31 +49,31 @@ impl TryFrom<wire::DroppedStore> for DroppedStore {
     }
 }
 
-impl Client {
+impl Stores<'_> {
     /// Closes a store and frees its name. Its keys and grants are deleted after its [`StoreInfo::undo_window`]. The
     /// caller must be its owner or an admin.
     ///
     /// # Errors
     /// `Denied`, `NotFound`.
-    pub async fn drop_store(&self, name: &str) -> Result<(), Error> {
+    pub async fn drop(self, name: &str) -> Result<(), Error> {
         let request = wire::DropStoreRequest { name: name.to_owned(), permanent: false };
-        self.change("drop store", request).await.map(drop)
+        self.0.change("drop store", request).await.map(drop)
     }
 
-    /// Like [`Client::drop_store`], without an undo window.
+    /// Like [`Stores::drop`], without an undo window.
     ///
     /// # Errors
     /// `Denied`, `NotFound`.
-    pub async fn drop_store_permanently(&self, name: &str) -> Result<(), Error> {
+    pub async fn drop_permanently(self, name: &str) -> Result<(), Error> {
         let request = wire::DropStoreRequest { name: name.to_owned(), permanent: true };
-        self.change("drop store", request).await.map(drop)
+        self.0.change("drop store", request).await.map(drop)
     }
 
     /// Lists the caller's dropped stores, or all of them for an admin, latest first.
     ///
     /// # Errors
     /// `Denied` without a valid token.
-    pub async fn dropped_stores(&self) -> Result<Vec<DroppedStore>, Error> {
+    pub async fn list_dropped(self) -> Result<Vec<DroppedStore>, Error> {
         self.ask_for_stores("").await?.dropped.into_iter().map(DroppedStore::try_from).collect()
     }
 
@@ -82,19 +82,19 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`, `NotFound`, or `Conflict` if a store or a bucket has `name`.
-    pub async fn restore_store(&self, dropped: &DroppedStore, name: &str) -> Result<StoreInfo, Error> {
+    pub async fn restore(self, dropped: &DroppedStore, name: &str) -> Result<StoreInfo, Error> {
         let request = wire::RestoreStoreRequest {
             name: dropped.store.name.clone(),
             store_id: dropped.id,
             new_name: name.to_owned(),
         };
-        let mut info = StoreInfo::try_from(self.change("restore store", request).await?)?;
-        let clock = &self.0.settings.seams.clock;
+        let mut info = StoreInfo::try_from(self.0.change("restore store", request).await?)?;
+        let clock = &self.0.0.settings.seams.clock;
         let begun = clock.now();
         while info.state == StoreState::Unknown && clock.now().since(begun) < REPORT_WAIT_MAX {
             clock.sleep(READY_POLL).await;
             // The restore is committed, so a failed query must not report it as failed.
-            info = self.store_info(name).await.unwrap_or(info);
+            info = self.info(name).await.unwrap_or(info);
         }
         Ok(info)
     }
@@ -103,8 +103,8 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`, `NotFound`.
-    pub async fn purge_store(&self, dropped: &DroppedStore) -> Result<(), Error> {
+    pub async fn purge(self, dropped: &DroppedStore) -> Result<(), Error> {
         let request = wire::PurgeStoreRequest { name: dropped.store.name.clone(), store_id: dropped.id };
-        self.change("purge store", request).await.map(drop)
+        self.0.change("purge store", request).await.map(drop)
     }
 }

@@ -207,7 +207,7 @@ impl StoreInfo {
         self.shards.iter().filter(|shard| shard.lost).map(|shard| shard.index).collect()
     }
 
-    /// Describes the data that [`Client::reset_lost_shards`](crate::Client::reset_lost_shards) replaces.
+    /// Describes the data that [`crate::handles::Stores::reset_lost_shards`] replaces.
     pub fn describe_reset(&self) -> String {
         let (name, lost) = (&self.name, self.shards.iter().filter(|shard| shard.lost));
         let shards = format!("{} of {}", lost.clone().count(), common::human::count(self.shards.len() as u64, "shard"));

@@ -1,6 +1,6 @@
 //! Key-value stores: sharded, replicated maps from byte strings to byte strings.
 //!
-//! An administrator creates a store with [`crate::Client::create_store`]. [`crate::Client::open_store`] returns a
+//! An administrator creates a store with [`crate::handles::Stores::create`]. [`crate::Client::open_store`] returns a
 //! [`Store`], which sends each request directly to the leader of the key's shard.
 //!
 //! ```no_run

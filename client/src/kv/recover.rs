@@ -8,12 +8,12 @@ use proto::kv::v1 as wire;
 
 use super::admin::READY_POLL;
 use super::{ReplicaState, ShardInfo, StoreInfo};
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Stores;
 
 const ORDER_AGAIN: Duration = Duration::from_secs(5);
 
-impl Client {
+impl Stores<'_> {
     /// Admin: rebuilds the lost shards among `shards` from their [survivors](ShardInfo::survivor), and waits until they
     /// have leaders. Writes that a survivor has not received are lost. A shard accepts writes again once most of its
     /// replicas run, which may need new nodes.
@@ -21,8 +21,8 @@ impl Client {
     /// # Errors
     /// `Denied`, `NotFound`, those of [`StoreInfo::check_rebuild`], or `E_KV_NOT_READY` after
     /// [`crate::Limits::outcome_wait_max`]. In the last case, the rebuild continues.
-    pub async fn rebuild_lost_shards(&self, name: &str, shards: &[u32]) -> Result<StoreInfo, Error> {
-        self.store_info(name).await?.check_rebuild(shards)?;
+    pub async fn rebuild_lost_shards(self, name: &str, shards: &[u32]) -> Result<StoreInfo, Error> {
+        self.info(name).await?.check_rebuild(shards)?;
         let request =
             wire::RecoverStoreRequest { name: name.to_owned(), rebuild: shards.to_vec(), ..Default::default() };
         self.recover_shards("rebuild store", request, shards).await
@@ -30,11 +30,11 @@ impl Client {
 
     /// Admin: replaces the lost shards among `shards` with empty ones, and waits until they have leaders. The store
     /// keeps its other shards, its grants and its access keys. Any surviving replicas of the lost shards become a
-    /// [dropped store](Client::dropped_stores).
+    /// [dropped store](Stores::list_dropped).
     ///
     /// # Errors
     /// `Denied`, `NotFound`, or `E_KV_NOT_READY` after [`crate::Limits::outcome_wait_max`].
-    pub async fn reset_lost_shards(&self, name: &str, shards: &[u32]) -> Result<StoreInfo, Error> {
+    pub async fn reset_lost_shards(self, name: &str, shards: &[u32]) -> Result<StoreInfo, Error> {
         let request =
             wire::RecoverStoreRequest { name: name.to_owned(), shards: shards.to_vec(), ..Default::default() };
         self.recover_shards("reset store", request, shards).await
@@ -45,7 +45,7 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`, `NotFound`, or `Conflict` if a bucket or an intact store has `new_name`.
-    pub async fn adopt_store(&self, name: &str, new_name: &str) -> Result<StoreInfo, Error> {
+    pub async fn adopt(self, name: &str, new_name: &str) -> Result<StoreInfo, Error> {
         let mut all = self.ask_for_stores("").await?.unregistered.into_iter().filter_map(|store| store.definition);
         let found = all.find(|store| store.name == name).ok_or_else(|| {
             let message = format!("there is no unregistered store '{name}'");
@@ -54,27 +54,27 @@ impl Client {
         })?;
         let request =
             wire::RecoverStoreRequest { name: new_name.to_owned(), adopt: Some(found.id), ..Default::default() };
-        self.change("adopt store", request).await?.try_into()
+        self.0.change("adopt store", request).await?.try_into()
     }
 
     /// Sends `request`, and waits until `shards` are ready.
     async fn recover_shards(
-        &self,
+        self,
         call: &'static str,
         request: wire::RecoverStoreRequest,
         shards: &[u32],
     ) -> Result<StoreInfo, Error> {
-        let clock = &self.0.settings.seams.clock;
+        let clock = &self.0.0.settings.seams.clock;
         let name = &request.name;
         let begun = clock.now();
         let mut ordered = None;
         loop {
             // The cluster ignores an order if the store's placement changes at the same time, so repeat it.
             if ordered.is_none_or(|at| clock.now().since(at) >= ORDER_AGAIN) {
-                self.change(call, request.clone()).await?;
+                self.0.change(call, request.clone()).await?;
                 ordered = Some(clock.now());
             }
-            let info = self.store_info(name).await?;
+            let info = self.info(name).await?;
             let minority = info.replicas as usize / 2;
             let is_ready = |shard: &ShardInfo| {
                 let followers = shard.replicas.iter().filter(|it| it.state == ReplicaState::Follower).count();
@@ -85,7 +85,7 @@ impl Client {
             if info.shards.iter().filter(|shard| shards.contains(&shard.index)).all(is_ready) {
                 return Ok(info);
             }
-            if clock.now().since(begun) >= self.0.settings.limits.outcome_wait_max {
+            if clock.now().since(begun) >= self.0.0.settings.limits.outcome_wait_max {
                 let message = format!("the new shards of store '{name}' are not ready: too few replicas run");
                 let error = RpcError::new(Kind::Retry, ErrorCode::KvNotReady, message);
                 return Err(Error::Call { call, source: Box::new(error) });

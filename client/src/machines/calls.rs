@@ -9,51 +9,54 @@ use super::messages::{
     CheckIn, CheckedIn, Invitation, JoinRequest, MachineKey, Membership, OpenInvitation, ServerRole,
 };
 use super::token::JoinToken;
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Machines;
 use crate::names::Login;
 use crate::routing::CallSpec;
 
 /// How long one attempt to join may take. It includes the test of the machine's ports.
 const JOIN_WAIT_MAX: Duration = Duration::from_secs(15);
 
-impl Client {
+impl Machines<'_> {
     /// Admin: gives the supernodes the contents of `ca.pem` and `ca.key`, so that they can issue certificates.
     ///
     /// # Errors
     /// `Denied`; `E_ROTATION` if this CA would lock out servers.
-    pub async fn set_authority(&self, ca_pem: &str, keys_pem: &str) -> Result<(), Error> {
+    pub async fn set_authority(self, ca_pem: &str, keys_pem: &str) -> Result<(), Error> {
         let authority = Some(wire::Authority { ca_pem: ca_pem.to_owned(), keys_pem: keys_pem.to_owned() });
-        self.change("upload the CA", wire::SetAuthorityRequest { authority }).await.map(drop)
+        self.0.change("upload the CA", wire::SetAuthorityRequest { authority }).await.map(drop)
     }
 
     /// Admin: the supernodes' CA, with its private keys. The call is recorded in the audit log.
     ///
     /// # Errors
     /// `Denied`; `E_NO_CA` if they have none.
-    pub async fn authority(&self) -> Result<Authority, Error> {
+    pub async fn authority(self) -> Result<Authority, Error> {
         let reply = self.get_authority(true).await?;
         Ok(Authority::from_pem(&reply.ca_pem, &reply.keys_pem)?)
     }
 
-    /// Admin: like [`Client::authority`], but only the content of `ca.pem`.
+    /// Admin: like [`Machines::authority`], but only the content of `ca.pem`.
     ///
     /// # Errors
-    /// The same as for [`Client::authority`].
-    pub async fn authority_certificates(&self) -> Result<String, Error> {
+    /// The same as for [`Machines::authority`].
+    pub async fn authority_certificates(self) -> Result<String, Error> {
         Ok(self.get_authority(false).await?.ca_pem)
     }
 
-    async fn get_authority(&self, with_keys: bool) -> Result<wire::Authority, Error> {
-        self.0.ask(CallSpec::leader("read the CA", self.0.supernodes()), wire::GetAuthorityRequest { with_keys }).await
+    async fn get_authority(self, with_keys: bool) -> Result<wire::Authority, Error> {
+        self.0
+            .0
+            .ask(CallSpec::leader("read the CA", self.0.0.supernodes()), wire::GetAuthorityRequest { with_keys })
+            .await
     }
 
     /// Admin: allows one machine to join within `expires_in`, which is 1 second to 30 days.
     ///
     /// # Errors
-    /// `Denied`, `Invalid`; `E_NO_CA` before [`Client::set_authority`].
-    pub async fn invite(&self, expires_in: Duration, roles: &[ServerRole], cluster: &str) -> Result<Invitation, Error> {
-        let secret: [u8; 16] = self.0.settings.seams.random.bytes();
+    /// `Denied`, `Invalid`; `E_NO_CA` before [`Machines::set_authority`].
+    pub async fn invite(self, expires_in: Duration, roles: &[ServerRole], cluster: &str) -> Result<Invitation, Error> {
+        let secret: [u8; 16] = self.0.0.settings.seams.random.bytes();
         let roles = Vec::from_iter(ServerRole::ALL.into_iter().filter(|role| roles.contains(role)));
         let request = wire::InviteRequest {
             secret_digest: blake3::hash(&secret).as_bytes().to_vec().into(),
@@ -61,7 +64,7 @@ impl Client {
             roles: roles.iter().map(|role| role.to_wire()).collect(),
             cluster: cluster.to_owned(),
         };
-        let reply = self.change("invite", request).await?;
+        let reply = self.0.change("invite", request).await?;
         let ca_pin = <[u8; 16]>::try_from(&*reply.ca_pin).map_err(|_| Error::protocol("a malformed CA pin"))?;
         Ok(Invitation { token: JoinToken { ca_pin, secret }, expires_in, roles, cluster: cluster.to_owned() })
     }
@@ -70,9 +73,9 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`.
-    pub async fn open_invitations(&self) -> Result<Vec<OpenInvitation>, Error> {
-        let spec = CallSpec::leader("list invitations", self.0.supernodes());
-        let reply = self.0.ask(spec, wire::ListInvitationsRequest {}).await?;
+    pub async fn open_invitations(self) -> Result<Vec<OpenInvitation>, Error> {
+        let spec = CallSpec::leader("list invitations", self.0.0.supernodes());
+        let reply = self.0.0.ask(spec, wire::ListInvitationsRequest {}).await?;
         Ok(reply.invitations.into_iter().map(OpenInvitation::from).collect())
     }
 
@@ -80,8 +83,8 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`, `NotFound`; `E_JOIN_TOKEN` if a machine has used it.
-    pub async fn withdraw_invitation(&self, id: &str) -> Result<(), Error> {
-        self.change("withdraw an invitation", wire::WithdrawInvitationRequest { id: id.to_owned() }).await.map(drop)
+    pub async fn withdraw_invitation(self, id: &str) -> Result<(), Error> {
+        self.0.change("withdraw an invitation", wire::WithdrawInvitationRequest { id: id.to_owned() }).await.map(drop)
     }
 
     /// Uses `token`. Needs no login, and can be repeated with the same key.
@@ -89,7 +92,7 @@ impl Client {
     /// # Errors
     /// `E_JOIN_TOKEN`, `E_CLOCK`, `E_ADDRESS`, `E_LIMIT`, `E_PORT_CLOSED`, `E_MACHINE_RUNNING`. None of them uses up
     /// the token.
-    pub async fn join_machine(&self, token: &JoinToken, request: &JoinRequest) -> Result<Membership, Error> {
+    pub async fn join(self, token: &JoinToken, request: &JoinRequest) -> Result<Membership, Error> {
         let request = wire::JoinMachineRequest {
             ca_pin: token.ca_pin.to_vec().into(),
             secret: token.secret.to_vec().into(),
@@ -100,9 +103,9 @@ impl Client {
             disks: request.disks,
             check_only: request.check_only,
             ports: request.ports.iter().copied().map(u32::from).collect(),
-            wall_millis: self.0.settings.seams.clock.wall().as_millis(),
+            wall_millis: self.0.0.settings.seams.clock.wall().as_millis(),
         };
-        Ok(self.0.ask(CallSpec::leader("join", self.0.supernodes()).within(JOIN_WAIT_MAX), request).await?.into())
+        Ok(self.0.0.ask(CallSpec::leader("join", self.0.0.supernodes()).within(JOIN_WAIT_MAX), request).await?.into())
     }
 
     /// Reports a machine's state and its `configuration`, and renews its certificates. Needs no login.
@@ -110,12 +113,12 @@ impl Client {
     /// # Errors
     /// `E_MACHINE_UNKNOWN`, `E_MACHINE_RUNNING`; `Denied` for a role that the machine lacks.
     pub async fn check_in(
-        &self,
+        self,
         report: &CheckIn,
         configuration: Option<wire::Configuration>,
     ) -> Result<CheckedIn, Error> {
-        let spec = CallSpec::leader("check in", self.0.supernodes());
-        let reply = self.0.ask(spec, wire::CheckInRequest { configuration, ..report.into() }).await?;
+        let spec = CallSpec::leader("check in", self.0.0.supernodes());
+        let reply = self.0.0.ask(spec, wire::CheckInRequest { configuration, ..report.into() }).await?;
         let membership = reply.membership.filter(|_| reply.chains.len() == report.certificates.len());
         Ok(CheckedIn {
             membership: membership.ok_or_else(|| Error::protocol("an incomplete reply to a check-in"))?.into(),
@@ -125,20 +128,20 @@ impl Client {
         })
     }
 
-    /// Like [`Client::login`], as the first enabled administrator.
+    /// Like [`crate::Client::login`], as the first enabled administrator.
     ///
     /// # Errors
     /// `E_MACHINE_UNKNOWN`; `Denied` unless the machine has the supernode role.
-    pub async fn log_in_machine(&self, key: &MachineKey) -> Result<Login, Error> {
+    pub async fn log_in(self, key: &MachineKey) -> Result<Login, Error> {
         let request = wire::LoginMachineRequest { key: Some(key.into()) };
-        self.adopt_login(self.0.ask(CallSpec::leader("login", self.0.supernodes()), request).await?)
+        self.0.adopt_login(self.0.0.ask(CallSpec::leader("login", self.0.0.supernodes()), request).await?)
     }
 
     /// Admin: invalidates a machine's key and ends its login. Its members stay in their groups.
     ///
     /// # Errors
     /// `Denied`, `NotFound`.
-    pub async fn remove_machine(&self, name: &str) -> Result<(), Error> {
-        self.change("remove machine", wire::RemoveMachineRequest { name: name.to_owned() }).await.map(drop)
+    pub async fn remove(self, name: &str) -> Result<(), Error> {
+        self.0.change("remove machine", wire::RemoveMachineRequest { name: name.to_owned() }).await.map(drop)
     }
 }

@@ -7,36 +7,36 @@ use common::tls::Role;
 use futures::future::join_all;
 use proto::machines::v1 as wire;
 
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Machines;
 use crate::model::{GroupState, Replication};
 use crate::routing::CallSpec;
 
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(2);
 
-impl Client {
+impl Machines<'_> {
     /// Admin: the settings that all machines of `dbfs server` apply, without secrets, and each machine's progress.
     ///
     /// # Errors
     /// `Denied`.
-    pub async fn shared_settings(&self) -> Result<wire::GetSettingsReply, Error> {
-        self.0.ask(CallSpec::leader("read the settings", self.0.supernodes()), wire::GetSettingsRequest {}).await
+    pub async fn shared_settings(self) -> Result<wire::GetSettingsReply, Error> {
+        self.0.0.ask(CallSpec::leader("read the settings", self.0.0.supernodes()), wire::GetSettingsRequest {}).await
     }
 
     /// Admin: stores a setting, or with `None` removes it. The machines then apply it one at a time. The value is not
     /// validated before that.
     ///
     /// # Errors
-    /// The same as for [`Client::shared_settings`]; `E_CONFIG` if `key` is local to each machine, or no machine runs
+    /// The same as for [`Machines::shared_settings`]; `E_CONFIG` if `key` is local to each machine, or no machine runs
     /// `dbfs server`.
-    pub async fn change_shared_setting(&self, key: &str, value: Option<&str>) -> Result<(), Error> {
+    pub async fn change_shared_setting(self, key: &str, value: Option<&str>) -> Result<(), Error> {
         let request = wire::ChangeSettingRequest { key: key.to_owned(), value: value.map(str::to_owned) };
-        self.change("change a setting", request).await.map(drop)
+        self.0.change("change a setting", request).await.map(drop)
     }
 
     /// Returns a sentence for each setting on logins, retention and backups that differs between the supernodes.
     /// Supernodes that do not answer are left out, and they answer only administrators.
-    pub async fn compare_supernode_settings(&self, supernodes: &GroupState) -> Vec<String> {
+    pub async fn compare_supernode_settings(self, supernodes: &GroupState) -> Vec<String> {
         let members = &supernodes.members;
         let members = Vec::from_iter(members.iter().filter(|member| member.replication == Replication::UpToDate));
         if members.len() < 2 {
@@ -45,7 +45,7 @@ impl Client {
         let mut calls = Vec::new();
         for member in &members {
             let request = wire::GetOwnSettingsRequest {};
-            calls.push(self.0.ask_server(Role::Supernode, &member.control, ANSWER_WAIT_MAX, request));
+            calls.push(self.0.0.ask_server(Role::Supernode, &member.control, ANSWER_WAIT_MAX, request));
         }
         let mut holders: BTreeMap<String, BTreeMap<String, Vec<&str>>> = BTreeMap::new();
         for (member, reply) in members.iter().zip(join_all(calls).await) {

@@ -2,12 +2,14 @@
 
 use std::sync::{Arc, OnceLock};
 
+use common::ids::VersionId;
 use common::path::RemotePath;
 use proto::names::v1 as wire;
 
 use super::{Entry, ListOptions, Pages, SearchQuery};
-use crate::client::Client;
+use crate::download::{self, Location, Placement};
 use crate::error::Error;
+use crate::handles::Files;
 
 /// The order of a listing. Directories come before files, and equal entries are ordered by name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,7 +25,7 @@ pub enum ListOrder {
     Mtime,
 }
 
-/// The further options of [`Client::browse`].
+/// The further options of [`Files::browse`].
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct BrowseOptions {
@@ -35,7 +37,7 @@ pub struct BrowseOptions {
     pub details: bool,
 }
 
-/// The further options of [`Client::search_with`].
+/// The further options of [`Files::search_with`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct SearchOptions {
@@ -64,15 +66,31 @@ impl SearchOptions {
     }
 }
 
-impl Client {
-    /// Like [`Client::stat`], with the details of the entry.
-    pub async fn stat_with_details(&self, path: &RemotePath) -> Result<Entry, Error> {
-        self.0.stat(wire::StatRequest { path: path.to_string(), details: true }).await?.try_into()
+impl Files<'_> {
+    /// Like [`crate::Client::stat`], with the details of the entry.
+    pub async fn stat_with_details(self, path: &RemotePath) -> Result<Entry, Error> {
+        self.0.0.stat(wire::StatRequest { path: path.to_string(), details: true }).await?.try_into()
     }
 
-    /// Like [`Client::list`], with further options. A sorted listing has a [total](Pages::total), and fails with
+    /// Returns the clusters from which a file would be read, and their distance from the home cluster.
+    ///
+    /// # Errors
+    /// `NotFound`, `NotAFile`, `Unreachable` if the home cluster does not answer.
+    pub async fn locate(self, path: &RemotePath, version: Option<VersionId>) -> Result<Location, Error> {
+        download::locate(&self.0.0, path, version).await
+    }
+
+    /// Returns each chunk of a file with the locations of its copies and fragments.
+    ///
+    /// # Errors
+    /// `NotFound`, `NotAFile`, `Unreachable` if no member of the file's cluster answers.
+    pub async fn placement(self, path: &RemotePath, version: Option<VersionId>) -> Result<Placement, Error> {
+        download::placement(&self.0.0, path, version).await
+    }
+
+    /// Like [`crate::Client::list`], with further options. A sorted listing has a [total](Pages::total), and fails with
     /// `E_TOO_MANY_ENTRIES` if the directory is too large to sort.
-    pub fn browse(&self, path: &RemotePath, options: ListOptions, further: BrowseOptions) -> Pages {
+    pub fn browse(self, path: &RemotePath, options: ListOptions, further: BrowseOptions) -> Pages {
         let mut request = options.into_request(path);
         (request.descending, request.details) = (further.descending, further.details);
         request.set_order(match further.order {
@@ -85,11 +103,11 @@ impl Client {
         self.list_pages(request)
     }
 
-    /// Like [`Client::search`], with further options.
-    pub fn search_with(&self, path: &RemotePath, query: SearchQuery, further: SearchOptions) -> Pages {
+    /// Like [`crate::Client::search`], with further options.
+    pub fn search_with(self, path: &RemotePath, query: SearchQuery, further: SearchOptions) -> Pages {
         let SearchOptions { ignore_case, words, directories, details, .. } = further;
         let request = wire::SearchRequest { ignore_case, words, directories, details, ..query.into_request(path) };
-        let client = self.clone();
+        let client = self.0.clone();
         Pages::new(move |page_token| {
             let (client, request) = (client.clone(), wire::SearchRequest { page_token, ..request.clone() });
             async move {
@@ -100,8 +118,8 @@ impl Client {
         })
     }
 
-    pub(super) fn list_pages(&self, request: wire::ListRequest) -> Pages {
-        let (client, total) = (self.clone(), Arc::new(OnceLock::new()));
+    pub(super) fn list_pages(self, request: wire::ListRequest) -> Pages {
+        let (client, total) = (self.0.clone(), Arc::new(OnceLock::new()));
         let reported = Arc::clone(&total);
         let pages = Pages::new(move |page_token| {
             let (client, total) = (client.clone(), Arc::clone(&reported));

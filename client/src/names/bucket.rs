@@ -4,8 +4,8 @@ use common::units::ByteCount;
 use proto::names::v1 as wire;
 use serde::Serialize;
 
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Buckets;
 use crate::json;
 
 /// A bucket of the installation.
@@ -26,13 +26,13 @@ pub struct Bucket {
     pub used: ByteCount,
 }
 
-impl Client {
+impl Buckets<'_> {
     /// Lists all buckets if the caller is an admin, and otherwise those in which the caller has a right.
     ///
     /// # Errors
     /// `Denied` without a valid token.
-    pub async fn list_buckets(&self) -> Result<Vec<Bucket>, Error> {
-        Ok(self.list_bucket_details().await?.into_iter().map(|details| details.bucket).collect())
+    pub async fn list(self) -> Result<Vec<Bucket>, Error> {
+        Ok(self.list_details().await?.into_iter().map(|details| details.bucket).collect())
     }
 }
 

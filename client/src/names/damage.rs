@@ -8,8 +8,8 @@ use proto::names::v1 as wire;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Monitoring;
 use crate::json;
 
 /// The damaged or missing copies of a cluster: those that await repair, and those repaired under its current leader.
@@ -78,14 +78,14 @@ impl From<wire::DamagedCopy> for DamagedCopy {
     }
 }
 
-impl Client {
+impl Monitoring<'_> {
     /// Admin: returns the damaged copies by cluster name. Omits clusters that have not sent a damage report. Returns an
     /// empty map if the caller is not an admin.
     ///
     /// # Errors
     /// `Denied` without a valid token.
-    pub async fn damaged_copies(&self) -> Result<BTreeMap<String, DamageReport>, Error> {
-        let reply: wire::StatusReply = self.survey_supernodes().await?.reply;
+    pub async fn damaged_copies(self) -> Result<BTreeMap<String, DamageReport>, Error> {
+        let reply: wire::StatusReply = self.0.survey_supernodes().await?.reply;
         let reports = reply.clusters.into_iter().filter_map(|cluster| {
             let wire::DamageReport { copies, incomplete } = cluster.repair?.damage?;
             let copies = copies.into_iter().map(DamagedCopy::from).collect();

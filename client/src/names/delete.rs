@@ -88,8 +88,8 @@ impl Client {
             let part_of = if self.0.has_new_level().await? { directory.as_str() } else { "" };
             for pass in 0..PASSES_MAX {
                 // The supernodes delete the directory markers themselves, unless there are very many.
-                let files =
-                    self.list_entries(directory, ListOptions { recursive: true, ..ListOptions::default() }, pass > 0);
+                let recursive = ListOptions { recursive: true, ..ListOptions::default() };
+                let files = self.files().list_entries(directory, recursive, pass > 0);
                 match self.delete_listed(files, part_of, options.permanent, &mut total).await {
                     Ok(()) => is_listed = true,
                     // The directory is gone, or the caller may not list it.

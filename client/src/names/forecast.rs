@@ -5,8 +5,8 @@ use proto::trash::v1 as wire;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Files;
 
 /// An operation that deletes or replaces content. The default deletes one entry, or moves a file over it.
 #[derive(Clone, Copy, Debug, Default)]
@@ -73,15 +73,15 @@ impl From<wire::Fate> for Fate {
     }
 }
 
-impl Client {
+impl Files<'_> {
     /// Tells what `removal` would do now to the file at `path`, or to the files in that directory. Changes nothing.
     ///
     /// # Errors
     /// `NotFound` without the right `list` or `read`. `E_FEATURE_LEVEL` from supernodes of release 0.4.0.
-    pub async fn forecast(&self, path: &RemotePath, removal: Removal) -> Result<Fate, Error> {
+    pub async fn forecast(self, path: &RemotePath, removal: Removal) -> Result<Fate, Error> {
         let Removal { several, written_bytes, written_files, from_history } = removal;
         let request =
             wire::ForecastRequest { path: path.to_string(), several, written_bytes, written_files, from_history };
-        Ok(self.read("check what is kept", request).await?.fate().into())
+        Ok(self.0.read("check what is kept", request).await?.fate().into())
     }
 }

@@ -6,8 +6,8 @@ use proto::gateway::v1 as wire;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Connection;
 use crate::json;
 use crate::routing::CallSpec;
 
@@ -70,14 +70,14 @@ impl From<wire::GatewayStatus> for GatewayStatus {
     }
 }
 
-impl Client {
+impl Connection<'_> {
     /// Returns the URL of a live gateway, without a trailing slash; `None` if there is none. After an election, waits
     /// about 5 seconds for a gateway to register.
     ///
     /// # Errors
     /// `Denied` without a valid token.
-    pub async fn gateway_url(&self) -> Result<Option<String>, Error> {
-        let spec = CallSpec::leader("find a gateway", self.0.supernodes());
-        Ok(self.0.ask(spec, wire::LocateRequest {}).await?.url)
+    pub async fn gateway_url(self) -> Result<Option<String>, Error> {
+        let spec = CallSpec::leader("find a gateway", self.0.0.supernodes());
+        Ok(self.0.0.ask(spec, wire::LocateRequest {}).await?.url)
     }
 }

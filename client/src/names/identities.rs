@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use proto::access::v1 as wire;
 use serde::Serialize;
 
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Sso;
 
 /// A person at an identity provider.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
@@ -37,7 +37,8 @@ pub struct SsoIdentities {
 }
 
 impl SsoIdentities {
-    /// Whether `user` has `password_hash`, as after [`Client::import_user`]. Always false with supernodes of 0.4.0.
+    /// Whether `user` has `password_hash`, as after [`crate::handles::Users::import`]. Always false with supernodes
+    /// of 0.4.0.
     pub fn has_credential(&self, user: &str, password_hash: &str) -> bool {
         self.credential_digests
             .get(user)
@@ -45,16 +46,16 @@ impl SsoIdentities {
     }
 }
 
-impl Client {
+impl Sso<'_> {
     /// Admin: reads the settings of single sign-on and the identities of all its users.
     ///
     /// # Errors
     /// `Denied`.
-    pub async fn sso_identities(&self) -> Result<SsoIdentities, Error> {
+    pub async fn identities(self) -> Result<SsoIdentities, Error> {
         let mut all = SsoIdentities::default();
         let mut page_token = String::new();
         loop {
-            let page = self.read("list identities", wire::ListIdentitiesRequest { page_token }).await?;
+            let page = self.0.read("list identities", wire::ListIdentitiesRequest { page_token }).await?;
             for wire::Identity { user, issuer, claim, subject } in page.identities {
                 all.users.insert(user, SsoIdentity { issuer, claim, subject });
             }
@@ -73,10 +74,10 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`, `NotFound`, `Invalid` if `user` has a password, `Conflict` if a third user has the identity.
-    pub async fn relink_user(&self, user: &str, identity: SsoIdentity, replace: Option<&str>) -> Result<bool, Error> {
+    pub async fn relink_user(self, user: &str, identity: SsoIdentity, replace: Option<&str>) -> Result<bool, Error> {
         let SsoIdentity { issuer, claim, subject } = identity;
         let identity = Some(wire::Identity { user: user.to_owned(), issuer, claim, subject });
         let request = wire::RelinkUserRequest { identity, replace: replace.unwrap_or_default().to_owned() };
-        Ok(self.change("relink user", request).await?.changed)
+        Ok(self.0.change("relink user", request).await?.changed)
     }
 }

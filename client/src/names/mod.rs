@@ -6,6 +6,7 @@
 
 mod browse;
 mod bucket;
+mod clusters;
 mod damage;
 mod delete;
 mod forecast;

@@ -6,17 +6,17 @@ use common::units::ByteCount;
 use proto::replication::v1 as wire;
 
 use super::pages::Pages;
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::{Clusters, Replication};
 use crate::replication::{BacklogEntry, ReplicationStatus};
 use crate::routing::CallSpec;
 
-impl Client {
+impl Clusters<'_> {
     /// Admin: begins to move all files out of a cluster. With `dry_run`, only checks the request.
     ///
     /// # Errors
     /// `Denied`, `NotFound`, `Conflict` if a bucket needs more clusters than would remain.
-    pub async fn drain_cluster(&self, name: &str, dry_run: bool) -> Result<ReplicationStatus, Error> {
+    pub async fn drain(self, name: &str, dry_run: bool) -> Result<ReplicationStatus, Error> {
         self.change_drain(wire::DrainClusterRequest { name: name.to_owned(), cancel: false, dry_run }).await
     }
 
@@ -24,35 +24,37 @@ impl Client {
     ///
     /// # Errors
     /// `Denied`, `NotFound`.
-    pub async fn cancel_cluster_drain(&self, name: &str, dry_run: bool) -> Result<ReplicationStatus, Error> {
+    pub async fn cancel_drain(self, name: &str, dry_run: bool) -> Result<ReplicationStatus, Error> {
         self.change_drain(wire::DrainClusterRequest { name: name.to_owned(), cancel: true, dry_run }).await
     }
 
-    async fn change_drain(&self, request: wire::DrainClusterRequest) -> Result<ReplicationStatus, Error> {
-        Ok(self.change("drain cluster", request).await?.into())
+    async fn change_drain(self, request: wire::DrainClusterRequest) -> Result<ReplicationStatus, Error> {
+        Ok(self.0.change("drain cluster", request).await?.into())
     }
+}
 
+impl Replication<'_> {
     /// Admin: limits the bytes per second that each cluster receives from other clusters. `None` removes the limit.
     ///
     /// # Errors
     /// `Denied`, `Invalid` if `rate` is below 1 MiB.
-    pub async fn limit_replication(&self, rate: Option<ByteCount>) -> Result<ReplicationStatus, Error> {
+    pub async fn limit(self, rate: Option<ByteCount>) -> Result<ReplicationStatus, Error> {
         let request = wire::LimitReplicationRequest { bytes_per_second_max: rate.map(ByteCount::get) };
-        Ok(self.change("limit replication", request).await?.into())
+        Ok(self.0.change("limit replication", request).await?.into())
     }
 
     /// Admin: returns the progress of replication. The figures include every acknowledged upload.
     ///
     /// # Errors
     /// `Denied`.
-    pub async fn replication_status(&self) -> Result<ReplicationStatus, Error> {
-        let spec = CallSpec::leader("replication status", self.0.supernodes());
-        Ok(self.0.ask(spec, wire::GetReplicationRequest {}).await?.into())
+    pub async fn status(self) -> Result<ReplicationStatus, Error> {
+        let spec = CallSpec::leader("replication status", self.0.0.supernodes());
+        Ok(self.0.0.ask(spec, wire::GetReplicationRequest {}).await?.into())
     }
 
     /// Admin: lists the versions that are not fully replicated or are lost, in order of version.
-    pub fn replication_backlog(&self) -> Pages<BacklogEntry> {
-        let router = Arc::clone(&self.0);
+    pub fn backlog(self) -> Pages<BacklogEntry> {
+        let router = Arc::clone(&self.0.0);
         Pages::new(move |token| {
             let router = Arc::clone(&router);
             async move {

@@ -12,8 +12,8 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{Entry, Pages};
-use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Trash;
 use crate::json;
 
 /// A deleted or replaced file, or a deleted directory, that can be restored.
@@ -90,26 +90,26 @@ impl TryFrom<wire::Item> for TrashItem {
     }
 }
 
-impl Client {
+impl Trash<'_> {
     /// Lists the deleted and replaced files at or below `path` that can be restored, newest first, page by page.
-    pub fn trash(&self, path: &RemotePath) -> Pages<TrashItem> {
+    pub fn list(self, path: &RemotePath) -> Pages<TrashItem> {
         self.trash_pages(wire::ListRequest { path: path.to_string(), ..wire::ListRequest::default() })
     }
 
-    /// Like [`Client::trash`], but if `path` was inside a deleted directory, also lists the file or directory at
+    /// Like [`Trash::list`], but if `path` was inside a deleted directory, also lists the file or directory at
     /// `path`.
-    pub fn trash_entries(&self, path: &RemotePath) -> Pages<TrashItem> {
+    pub fn entries(self, path: &RemotePath) -> Pages<TrashItem> {
         self.trash_pages(wire::ListRequest { path: path.to_string(), inside: true, ..wire::ListRequest::default() })
     }
 
     /// Lists the files and directories directly inside a deleted directory, ordered by name.
-    pub fn trash_children(&self, directory: &TrashItem) -> Pages<TrashItem> {
+    pub fn children(self, directory: &TrashItem) -> Pages<TrashItem> {
         let (path, children_of) = (directory.path.to_string(), Some(directory.id));
         self.trash_pages(wire::ListRequest { path, children_of, ..wire::ListRequest::default() })
     }
 
-    fn trash_pages(&self, request: wire::ListRequest) -> Pages<TrashItem> {
-        let client = self.clone();
+    fn trash_pages(self, request: wire::ListRequest) -> Pages<TrashItem> {
+        let client = self.0.clone();
         Pages::new(move |page_token| {
             let (client, request) = (client.clone(), wire::ListRequest { page_token, ..request.clone() });
             async move {
@@ -127,7 +127,7 @@ impl Client {
     /// # Errors
     /// `NotFound`, `Denied`, `Conflict` if the target path exists. `E_RESTORE_INCOMPLETE` if a directory has returned
     /// without some of its files.
-    pub async fn restore(&self, id: u64, to: Option<&RemotePath>) -> Result<Entry, Error> {
+    pub async fn restore(self, id: u64, to: Option<&RemotePath>) -> Result<Entry, Error> {
         self.restore_from(id, String::new(), to).await
     }
 
@@ -136,15 +136,15 @@ impl Client {
     /// trash.
     ///
     /// # Errors
-    /// The same as for [`Client::restore`].
-    pub async fn restore_part(&self, id: u64, part: &RemotePath, to: Option<&RemotePath>) -> Result<Entry, Error> {
+    /// The same as for [`Trash::restore`].
+    pub async fn restore_part(self, id: u64, part: &RemotePath, to: Option<&RemotePath>) -> Result<Entry, Error> {
         self.restore_from(id, part.to_string(), to).await
     }
 
-    async fn restore_from(&self, trash_id: u64, part: String, to: Option<&RemotePath>) -> Result<Entry, Error> {
+    async fn restore_from(self, trash_id: u64, part: String, to: Option<&RemotePath>) -> Result<Entry, Error> {
         let request = wire::RestoreRequest { trash_id, part, to: to.map(RemotePath::to_string).unwrap_or_default() };
         loop {
-            match self.change("restore from the trash", request.clone()).await {
+            match self.0.change("restore from the trash", request.clone()).await {
                 // One step of a large directory has succeeded.
                 Err(error) if error.error_code() == ErrorCode::Partial => {}
                 reply => return reply?.try_into(),
@@ -157,9 +157,9 @@ impl Client {
     ///
     /// # Errors
     /// `NotFound` if the item is gone or was elsewhere, `Denied`.
-    pub async fn purge_trash_item(&self, id: u64, path: &RemotePath) -> Result<(), Error> {
+    pub async fn purge_item(self, id: u64, path: &RemotePath) -> Result<(), Error> {
         let request = wire::EmptyRequest { path: path.to_string(), trash_id: Some(id), trash_id_max: None };
-        self.change("empty the trash", request).await.map(drop)
+        self.0.change("empty the trash", request).await.map(drop)
     }
 
     /// Permanently deletes the trash items at or below `path`. If `path` was inside a deleted directory, also deletes
@@ -168,10 +168,10 @@ impl Client {
     ///
     /// # Errors
     /// `NotFound`, `Denied`.
-    pub async fn empty_trash(&self, path: &RemotePath) -> Result<u64, Error> {
+    pub async fn empty(self, path: &RemotePath) -> Result<u64, Error> {
         // The request covers only items up to the newest one that exists now. A retry after a lost answer therefore
         // does not purge items that entered the trash meanwhile.
-        let mut pages = self.trash_entries(path);
+        let mut pages = self.entries(path);
         let trash_id_max = loop {
             match pages.next_page().await {
                 Ok(Some(page)) if page.is_empty() => {}
@@ -182,6 +182,6 @@ impl Client {
             }
         };
         let request = wire::EmptyRequest { path: path.to_string(), trash_id: None, trash_id_max };
-        Ok(self.change("empty the trash", request).await?.items)
+        Ok(self.0.change("empty the trash", request).await?.items)
     }
 }

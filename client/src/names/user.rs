@@ -12,6 +12,7 @@ use utoipa::ToSchema;
 
 use crate::client::Client;
 use crate::error::Error;
+use crate::handles::Users;
 use crate::json;
 use crate::routing::CallSpec;
 
@@ -103,20 +104,27 @@ impl Client {
         Ok(login)
     }
 
+    /// The [`CallSpec`] for calls that make the leader hash a password. Hashing is slow on a busy machine.
+    pub(crate) fn password_call_spec(&self, call: &'static str) -> CallSpec<'_> {
+        CallSpec::leader(call, self.0.supernodes()).within(PASSWORD_CHECK_MAX)
+    }
+}
+
+impl Users<'_> {
     /// Returns the user that the token belongs to.
     ///
     /// # Errors
     /// `Denied` without a valid token.
-    pub async fn whoami(&self) -> Result<User, Error> {
+    pub async fn whoami(self) -> Result<User, Error> {
         let request = wire::WhoAmIRequest {};
-        self.read("whoami", request).await?.try_into()
+        self.0.read("whoami", request).await?.try_into()
     }
 
     /// Admin: creates a user and the bucket of the same name.
     ///
     /// # Errors
     /// `Denied`, `Conflict` if the name is taken, `Invalid` for a bad name or password.
-    pub async fn create_user(&self, user: NewUser) -> Result<User, Error> {
+    pub async fn add(self, user: NewUser) -> Result<User, Error> {
         let request = wire::CreateUserRequest {
             name: user.name,
             password: user.password,
@@ -124,42 +132,42 @@ impl Client {
             quota_bytes: user.quota.map(ByteCount::get),
             password_hash: String::new(),
         };
-        self.change_with(self.password_call_spec("create user"), request).await?.try_into()
+        self.0.change_with(self.0.password_call_spec("create user"), request).await?.try_into()
     }
 
-    /// Admin: like [`Client::create_user`], but takes a password hash from another installation and sets no quota.
+    /// Admin: like [`Users::add`], but takes a password hash from another installation and sets no quota.
     ///
     /// # Errors
     /// `Denied`, `Conflict` if the name is taken, `Invalid` for a bad name or a hash that DBFS did not compute.
-    pub async fn import_user(&self, name: &str, password_hash: &str, role: Role) -> Result<User, Error> {
+    pub async fn import(self, name: &str, password_hash: &str, role: Role) -> Result<User, Error> {
         let request = wire::CreateUserRequest {
             name: name.to_owned(),
             password_hash: password_hash.to_owned(),
             role: wire::UserRole::from(role).into(),
             ..wire::CreateUserRequest::default()
         };
-        self.change("import user", request).await?.try_into()
+        self.0.change("import user", request).await?.try_into()
     }
 
     /// Admin: removes another user with their grants, group memberships and access keys.
     ///
     /// # Errors
     /// `Denied`, `NotFound`, `Conflict` while the user owns a bucket, `Invalid` if `user` is the caller.
-    pub async fn remove_user(&self, user: &str) -> Result<(), Error> {
+    pub async fn remove(self, user: &str) -> Result<(), Error> {
         let request = proto::access::v1::RemoveUserRequest { name: user.to_owned() };
-        self.change("remove user", request).await.map(drop)
+        self.0.change("remove user", request).await.map(drop)
     }
 
     /// Lists all users if the caller is an admin, and otherwise only the caller.
     ///
     /// # Errors
     /// `Denied` without a valid token.
-    pub async fn list_users(&self) -> Result<Vec<User>, Error> {
+    pub async fn list(self) -> Result<Vec<User>, Error> {
         let mut users = Vec::<wire::User>::new();
         let mut names = BTreeSet::new();
         let mut page_token = String::new();
         loop {
-            let page = self.read("list users", wire::ListUsersRequest { page_token }).await?;
+            let page = self.0.read("list users", wire::ListUsersRequest { page_token }).await?;
             // A supernode of release 0.4.0 ignores the token, and repeats the first page.
             users.extend(page.users.into_iter().filter(|user| names.insert(user.name.clone())));
             page_token = page.next_page_token;
@@ -169,46 +177,41 @@ impl Client {
         }
     }
 
-    /// The [`CallSpec`] for calls that make the leader hash a password. Hashing is slow on a busy machine.
-    pub(crate) fn password_call_spec(&self, call: &'static str) -> CallSpec<'_> {
-        CallSpec::leader(call, self.0.supernodes()).within(PASSWORD_CHECK_MAX)
-    }
-
     /// Changes the caller's password (`user` is `None`), or, as an admin, the password of any user.
     ///
     /// # Errors
     /// `Denied`, `NotFound`, `Invalid` for a bad password.
-    pub async fn set_password(&self, user: Option<&str>, password: &str) -> Result<User, Error> {
+    pub async fn set_password(self, user: Option<&str>, password: &str) -> Result<User, Error> {
         let (user, password) = (user.unwrap_or_default().to_owned(), password.to_owned());
         let request = wire::SetPasswordRequest { user, password };
-        self.change_with(self.password_call_spec("set password"), request).await?.try_into()
+        self.0.change_with(self.0.password_call_spec("set password"), request).await?.try_into()
     }
 
     /// Admin: enables or disables a user. A disabled user cannot log in, and tokens already issued are refused.
     ///
     /// # Errors
     /// `Denied`, `NotFound`.
-    pub async fn set_user_enabled(&self, user: &str, enabled: bool) -> Result<User, Error> {
+    pub async fn set_enabled(self, user: &str, enabled: bool) -> Result<User, Error> {
         let request = wire::SetUserEnabledRequest { user: user.to_owned(), enabled };
-        self.change("enable user", request).await?.try_into()
+        self.0.change("enable user", request).await?.try_into()
     }
 
     /// Admin: sets the role of a user. The last enabled administrator cannot be demoted.
     ///
     /// # Errors
     /// `Denied`, `NotFound`, `Conflict` for the last administrator.
-    pub async fn set_role(&self, user: &str, role: Role) -> Result<User, Error> {
+    pub async fn set_role(self, user: &str, role: Role) -> Result<User, Error> {
         let request = wire::SetRoleRequest { user: user.to_owned(), role: wire::UserRole::from(role).into() };
-        self.change("set role", request).await?.try_into()
+        self.0.change("set role", request).await?.try_into()
     }
 
     /// Admin: sets a user's quota; `None` for no limit. Existing data is kept even if it exceeds the new quota.
     ///
     /// # Errors
     /// `Denied`, `NotFound`.
-    pub async fn set_quota(&self, user: &str, quota: Option<ByteCount>) -> Result<User, Error> {
+    pub async fn set_quota(self, user: &str, quota: Option<ByteCount>) -> Result<User, Error> {
         let request = wire::SetQuotaRequest { user: user.to_owned(), quota_bytes: quota.map(ByteCount::get) };
-        self.change("set quota", request).await?.try_into()
+        self.0.change("set quota", request).await?.try_into()
     }
 
     /// Ends this client's login if `user` is `None`, and otherwise all logins of `user`. Only an admin may name another
@@ -216,9 +219,9 @@ impl Client {
     ///
     /// # Errors
     /// `Denied` if the login has already ended or a non-admin names another user. `NotFound`.
-    pub async fn logout(&self, user: Option<&str>) -> Result<User, Error> {
+    pub async fn logout(self, user: Option<&str>) -> Result<User, Error> {
         let request = wire::LogoutRequest { user: user.unwrap_or_default().to_owned() };
-        self.change("logout", request).await?.try_into()
+        self.0.change("logout", request).await?.try_into()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Copies of files across clusters: the policy of a bucket, drains of clusters, and the progress of copying.
 //!
-//! The calls are methods of [`crate::Client`], such as [`crate::Client::drain_cluster`]. They are for administrators.
+//! The calls are methods of [`crate::handles::Replication`] and [`crate::handles::Clusters`], for administrators.
 
 mod policy;
 mod status;

@@ -14,7 +14,7 @@ use proto::server::v1::InspectRequest;
 use super::links::{BrokenLink, LinkPort, ProcessKind, cluster_of};
 use super::report::Report;
 use super::servers::members;
-use crate::client::Client;
+use crate::handles::Monitoring;
 
 /// How long a status waits for a member that may be down.
 const ANSWER_MAX: Duration = Duration::from_millis(1500);
@@ -32,10 +32,10 @@ fn group_of<'a>(reply: &'a wire::StatusReply, end: &wire::LinkEnd) -> Vec<&'a wi
     cluster.flat_map(|cluster| &cluster.nodes).flat_map(|node| &node.member).collect()
 }
 
-impl Client {
+impl<'a> Monitoring<'a> {
     /// Returns the broken links from this client to the servers that it calls: the running supernodes, and the leaders
     /// of the clusters. Takes at most 2 seconds.
-    pub async fn find_own_broken_links(&self, installation: &Report) -> Vec<BrokenLink> {
+    pub async fn find_own_broken_links(self, installation: &Report) -> Vec<BrokenLink> {
         let is_recent = |age: Option<Duration>| age.is_some_and(|age| age <= SILENCE_MAX);
         let reporting = installation.clusters.iter().filter(|it| is_recent(it.report_age));
         let leaders = Vec::from_iter(reporting.filter_map(|cluster| cluster.leader_control.as_ref()));
@@ -60,13 +60,13 @@ impl Client {
                 address: member.control.clone(),
                 port: LinkPort::Control,
             };
-            checks.push(async move { (!self.0.reaches(&role, &link.address).await).then_some(link) });
+            checks.push(async move { (!self.0.0.reaches(&role, &link.address).await).then_some(link) });
         }
         join_all(checks).await.into_iter().flatten().collect()
     }
 
     /// Confirms the links to each member that answers this client, and adds the links that such a member reports.
-    pub(super) fn confirm_links<'a>(&'a self, reply: &'a mut wire::StatusReply) -> BoxFuture<'a, ()> {
+    pub(super) fn confirm_links(self, reply: &'a mut wire::StatusReply) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let mut doubtful = BTreeSet::new();
             let mut checks = Vec::new();
@@ -86,10 +86,10 @@ impl Client {
     }
 
     /// `None` unless the member that `link` leads to answers.
-    async fn inspect_target(&self, reply: &wire::StatusReply, link: &wire::BrokenLink) -> Option<RunningTarget> {
+    async fn inspect_target(self, reply: &wire::StatusReply, link: &wire::BrokenLink) -> Option<RunningTarget> {
         let target = link.to.as_ref()?;
         let role = cluster_of(target).map_or(Role::Supernode, Role::Chunkserver);
-        let answer = self.0.ask_server(role, &link.address, ANSWER_MAX, InspectRequest {}).await?;
+        let answer = self.0.0.ask_server(role, &link.address, ANSWER_MAX, InspectRequest {}).await?;
         let group = group_of(reply, target);
         // Another process may have taken over the address.
         group.iter().find(|member| member.node_id == answer.node_id && member.name == target.name)?;

@@ -13,9 +13,9 @@ use super::shard_spread::{ShardVoters, count_misplaced_shards, list_shard_voters
 use super::space::SpaceStatus;
 use crate::access::AccessStatus;
 use crate::backup::{BackupStatus, Divergence};
-use crate::client::Client;
 use crate::erasure::ErasureStatus;
 use crate::error::Error;
+use crate::handles::Monitoring;
 use crate::json;
 use crate::kv::{StoreState, StoreSummary};
 use crate::losses::LossStatus;
@@ -121,7 +121,7 @@ pub struct Report {
     /// Why a setting is not in effect on a machine, with the machine's name.
     #[serde(skip)]
     pub(crate) settings_notices: Vec<(String, wire::SettingsNotice)>,
-    /// Empty, unless the caller stores the result of [`Client::compare_supernode_settings`] here.
+    /// Empty, unless the caller stores the result of [`crate::handles::Machines::compare_supernode_settings`] here.
     #[serde(skip)]
     pub settings_differences: Vec<String>,
 }
@@ -299,22 +299,22 @@ impl From<&wire::ClusterStatus> for Safety {
     }
 }
 
-impl Client {
+impl Monitoring<'_> {
     /// Returns the status of the whole installation: groups, leaders, nodes, space and effective durability.
     ///
     /// # Errors
     /// `Denied` without a valid token.
-    pub async fn status(&self) -> Result<Report, Error> {
-        self.survey_supernodes().await?.reply.try_into()
+    pub async fn status(self) -> Result<Report, Error> {
+        self.0.survey_supernodes().await?.reply.try_into()
     }
 
-    /// Like [`Client::status`], but also tries to reach the members that may be down or cut off, so that it finds their
-    /// broken links. That can take 1.5 s.
+    /// Like [`Monitoring::status`], but also tries to reach the members that may be down or cut off, so that it finds
+    /// their broken links. That can take 1.5 s.
     ///
     /// # Errors
     /// `Denied` without a valid token.
-    pub async fn report(&self) -> Result<Report, Error> {
-        let Survey { mut reply, answering_supernodes } = self.survey_supernodes().await?;
+    pub async fn report(self) -> Result<Report, Error> {
+        let Survey { mut reply, answering_supernodes } = self.0.survey_supernodes().await?;
         self.confirm_links(&mut reply).await;
         Ok(Report { answering_supernodes, ..reply.try_into()? }.without_removed_gateways())
     }

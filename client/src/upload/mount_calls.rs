@@ -1,4 +1,4 @@
-//! The calls of `mounts.proto` that appends share with [`crate::mounts`].
+//! The calls of `mounts.proto` that appends share with [`crate::handles::Mounts`].
 
 use futures::future::BoxFuture;
 use proto::mounts::v1 as wire;

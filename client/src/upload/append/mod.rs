@@ -68,7 +68,7 @@ pub(crate) fn append<'a>(
     })
 }
 
-/// Implements [`crate::Client::check_append`].
+/// Implements [`crate::handles::Uploads::check_append`].
 pub(crate) fn check_append<'a>(
     router: &'a Router,
     path: &'a RemotePath,
@@ -76,7 +76,7 @@ pub(crate) fn check_append<'a>(
     Box::pin(async move { Ok(Destination::find(router, path).await?.map(|found| found.entry)) })
 }
 
-/// Implements [`crate::mounts::Mounts::upload_blob`].
+/// Implements [`crate::handles::Mounts::upload_blob`].
 pub(crate) fn upload_blob<'a>(
     router: &'a Arc<Router>,
     path: &'a RemotePath,

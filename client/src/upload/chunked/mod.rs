@@ -158,7 +158,7 @@ impl ChunkedUpload {
     ///
     /// # Errors
     /// The same as for [`crate::Client::upload`]. An error does not abort a resumable upload: call
-    /// [`crate::Client::continue_chunked_upload`] to learn its state.
+    /// [`crate::handles::Uploads::continue_chunked`] to learn its state.
     pub fn finish(mut self) -> BoxFuture<'static, Result<UploadReceipt, Error>> {
         Box::pin(async move {
             match self.publish().await {

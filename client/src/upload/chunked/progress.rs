@@ -13,15 +13,15 @@ use crate::routing::{Call, CallSpec, Router, decode};
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct UploadProgress {
-    /// The `to_offset` of the latest call to [`crate::Client::save_upload_progress`].
+    /// The `to_offset` of the latest call to [`crate::handles::Uploads::save_progress`].
     pub offset: u64,
-    /// The `header` of the first call to [`crate::Client::save_upload_progress`].
+    /// The `header` of the first call to [`crate::handles::Uploads::save_progress`].
     pub header: Bytes,
     /// The parts by index. They are deleted when the upload ends.
     pub parts: BTreeMap<u32, Bytes>,
 }
 
-/// Implements [`crate::Client::save_upload_progress`].
+/// Implements [`crate::handles::Uploads::save_progress`].
 pub(crate) async fn save(
     router: &Router,
     upload: UploadId,
@@ -36,7 +36,7 @@ pub(crate) async fn save(
     decode::<wire::SaveUploadProgressRequest>(router.call_with_new_key(call)).await.map(drop)
 }
 
-/// Implements [`crate::Client::load_upload_progress`].
+/// Implements [`crate::handles::Uploads::load_progress`].
 pub(crate) async fn load(router: &Router, upload: UploadId, first_part: u32) -> Result<UploadProgress, Error> {
     let mut request = wire::LoadUploadProgressRequest { upload_id: upload.get(), first_part, if_offset: None };
     let mut parts = BTreeMap::new();

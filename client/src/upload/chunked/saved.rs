@@ -19,7 +19,7 @@ use crate::upload::session::{self, OpenOutcome, OpenedUpload, UploadHints, Uploa
 use crate::upload::source::chunk::ChunkEnd;
 use crate::upload::{Condition, UploadKey, UploadOptions};
 
-/// The options of [`crate::Client::open_chunked_upload`].
+/// The options of [`crate::handles::Uploads::open_chunked`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ChunkedOptions {
