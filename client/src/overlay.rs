@@ -78,25 +78,13 @@ impl Connection<'_> {
 }
 
 impl Clusters<'_> {
-    /// Admin: links two clusters. With `dry_run`, only checks the request.
+    /// Admin: links two clusters, or removes their link if there is one. With `dry_run`, only checks the request.
     ///
     /// # Errors
     /// `Denied`, `NotFound`, `Invalid` if both names are the same.
-    pub async fn link(self, first: &str, second: &str, dry_run: bool) -> Result<(), Error> {
-        let (first, second) = (first.to_owned(), second.to_owned());
-        self.change_link(wire::LinkClustersRequest { first, second, unlink: false, dry_run }).await
-    }
-
-    /// Admin: removes the link between two clusters, if there is one. With `dry_run`, only checks the request.
-    ///
-    /// # Errors
-    /// The same as [`Clusters::link`].
-    pub async fn unlink(self, first: &str, second: &str, dry_run: bool) -> Result<(), Error> {
-        let (first, second) = (first.to_owned(), second.to_owned());
-        self.change_link(wire::LinkClustersRequest { first, second, unlink: true, dry_run }).await
-    }
-
-    async fn change_link(self, request: wire::LinkClustersRequest) -> Result<(), Error> {
+    pub async fn set_linked(self, first: &str, second: &str, linked: bool, dry_run: bool) -> Result<(), Error> {
+        let request =
+            wire::LinkClustersRequest { first: first.to_owned(), second: second.to_owned(), unlink: !linked, dry_run };
         self.0.change("link clusters", request).await.map(drop)
     }
 }

@@ -50,22 +50,13 @@ impl TryFrom<wire::DroppedStore> for DroppedStore {
 }
 
 impl Stores<'_> {
-    /// Closes a store and frees its name. Its keys and grants are deleted after its [`StoreInfo::undo_window`]. The
-    /// caller must be its owner or an admin.
+    /// Closes a store and frees its name. Its keys and grants are deleted after its [`StoreInfo::undo_window`], or at
+    /// once with `permanent`. The caller must be its owner or an admin.
     ///
     /// # Errors
     /// `Denied`, `NotFound`.
-    pub async fn drop(self, name: &str) -> Result<(), Error> {
-        let request = wire::DropStoreRequest { name: name.to_owned(), permanent: false };
-        self.0.change("drop store", request).await.map(drop)
-    }
-
-    /// Like [`Stores::drop`], without an undo window.
-    ///
-    /// # Errors
-    /// `Denied`, `NotFound`.
-    pub async fn drop_permanently(self, name: &str) -> Result<(), Error> {
-        let request = wire::DropStoreRequest { name: name.to_owned(), permanent: true };
+    pub async fn drop(self, name: &str, permanent: bool) -> Result<(), Error> {
+        let request = wire::DropStoreRequest { name: name.to_owned(), permanent };
         self.0.change("drop store", request).await.map(drop)
     }
 

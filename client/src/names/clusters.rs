@@ -21,108 +21,15 @@ impl Clusters<'_> {
         Ok(())
     }
 
-    /// Admin: pauses or resumes the repair of a cluster. With `accept_losses`, repair also proceeds after many nodes
-    /// were lost at once.
+    /// Admin: starts, pauses or stops the repair, the rebalancing or the scrubbing of a cluster. See `names.proto` for
+    /// the fields of `request`.
     ///
     /// # Errors
     /// `Denied`, `NotFound`, `Retry` if the cluster does not answer.
-    pub async fn set_repair(self, cluster: &str, paused: bool, accept_losses: bool) -> Result<(), Error> {
-        self.send_repair_request(wire::SetRepairRequest {
-            cluster: cluster.to_owned(),
-            paused: Some(paused),
-            accept_losses,
-            ..wire::SetRepairRequest::default()
-        })
-        .await
-    }
-
-    /// Admin: lets a cluster reclaim space even though its nodes store chunks for which it never issued a write plan.
-    /// Those chunks are kept.
-    ///
-    /// # Errors
-    /// The same as for [`Clusters::set_repair`].
-    pub async fn accept_unplanned(self, cluster: &str) -> Result<(), Error> {
-        self.send_repair_request(wire::SetRepairRequest {
-            cluster: cluster.to_owned(),
-            accept_unplanned: true,
-            ..wire::SetRepairRequest::default()
-        })
-        .await
-    }
-
-    /// Admin: pauses or resumes the rebalancing of a cluster. Rebalancing moves copies from full disks to emptier ones.
-    ///
-    /// # Errors
-    /// The same as for [`Clusters::set_repair`].
-    pub async fn set_rebalance(self, cluster: &str, paused: bool) -> Result<(), Error> {
-        self.send_repair_request(wire::SetRepairRequest {
-            cluster: cluster.to_owned(),
-            rebalance_paused: Some(paused),
-            ..wire::SetRepairRequest::default()
-        })
-        .await
-    }
-
-    /// Admin: pauses or resumes the scrubbing of a cluster's disks. Resuming also starts a full scrub immediately.
-    ///
-    /// # Errors
-    /// The same as for [`Clusters::set_repair`].
-    pub async fn set_scrub(self, cluster: &str, paused: bool) -> Result<(), Error> {
-        self.send_repair_request(wire::SetRepairRequest {
-            cluster: cluster.to_owned(),
-            scrub_paused: Some(paused),
-            scrub_now: !paused,
-            ..wire::SetRepairRequest::default()
-        })
-        .await
-    }
-
-    /// Admin: pauses the repair of a cluster, and cancels all copy operations in progress.
-    ///
-    /// # Errors
-    /// The same as for [`Clusters::set_repair`].
-    pub async fn stop_repair(self, cluster: &str) -> Result<(), Error> {
-        self.send_repair_request(wire::SetRepairRequest {
-            cluster: cluster.to_owned(),
-            paused: Some(true),
-            cancel_copies: true,
-            ..wire::SetRepairRequest::default()
-        })
-        .await
-    }
-
-    /// Admin: pauses the rebalancing of a cluster, and cancels the moves in progress.
-    ///
-    /// # Errors
-    /// The same as for [`Clusters::set_repair`].
-    pub async fn stop_rebalance(self, cluster: &str) -> Result<(), Error> {
-        self.send_repair_request(wire::SetRepairRequest {
-            cluster: cluster.to_owned(),
-            rebalance_paused: Some(true),
-            cancel_copies: true,
-            ..wire::SetRepairRequest::default()
-        })
-        .await
-    }
-
-    /// Admin: cancels a requested full scrub. Periodic scrubbing is not affected.
-    ///
-    /// # Errors
-    /// The same as for [`Clusters::set_repair`].
-    pub async fn stop_scrub(self, cluster: &str) -> Result<(), Error> {
-        self.send_repair_request(wire::SetRepairRequest {
-            cluster: cluster.to_owned(),
-            scrub_cancel: true,
-            ..wire::SetRepairRequest::default()
-        })
-        .await
-    }
-
-    async fn send_repair_request(self, request: wire::SetRepairRequest) -> Result<(), Error> {
+    pub async fn set_repair(self, request: wire::SetRepairRequest) -> Result<(), Error> {
         let spec =
             CallSpec { server_wait: Duration::from_secs(10), ..CallSpec::leader("set repair", self.0.0.supernodes()) };
-        let _: wire::SetRepairReply = self.0.change_with(spec, request).await?;
-        Ok(())
+        self.0.change_with(spec, request).await.map(drop)
     }
 
     /// Admin: sends `order` for `node` to a cluster, or to the group `supernodes`. With `dry_run`, only checks whether

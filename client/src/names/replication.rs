@@ -12,23 +12,13 @@ use crate::replication::{BacklogEntry, ReplicationStatus};
 use crate::routing::CallSpec;
 
 impl Clusters<'_> {
-    /// Admin: begins to move all files out of a cluster. With `dry_run`, only checks the request.
+    /// Admin: begins to move all files out of a cluster, or lets a draining cluster store files again. With `dry_run`,
+    /// only checks the request.
     ///
     /// # Errors
     /// `Denied`, `NotFound`, `Conflict` if a bucket needs more clusters than would remain.
-    pub async fn drain(self, name: &str, dry_run: bool) -> Result<ReplicationStatus, Error> {
-        self.change_drain(wire::DrainClusterRequest { name: name.to_owned(), cancel: false, dry_run }).await
-    }
-
-    /// Admin: lets a draining cluster store files again. With `dry_run`, only checks the request.
-    ///
-    /// # Errors
-    /// `Denied`, `NotFound`.
-    pub async fn cancel_drain(self, name: &str, dry_run: bool) -> Result<ReplicationStatus, Error> {
-        self.change_drain(wire::DrainClusterRequest { name: name.to_owned(), cancel: true, dry_run }).await
-    }
-
-    async fn change_drain(self, request: wire::DrainClusterRequest) -> Result<ReplicationStatus, Error> {
+    pub async fn set_draining(self, name: &str, draining: bool, dry_run: bool) -> Result<ReplicationStatus, Error> {
+        let request = wire::DrainClusterRequest { name: name.to_owned(), cancel: !draining, dry_run };
         Ok(self.0.change("drain cluster", request).await?.into())
     }
 }

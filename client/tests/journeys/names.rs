@@ -12,6 +12,7 @@ use common::time::{Clock, ManualTime};
 use common::units::ByteCount;
 use dbfs_tests::eventually;
 use proto::error::RpcError;
+use proto::names::v1::SetRepairRequest;
 
 use crate::fake::Fake;
 use crate::fake::world::Fault;
@@ -290,7 +291,8 @@ async fn every_change_whose_answer_was_lost_is_done_once() {
     let restored = client.restore(item.id, Some(&path("/me/b"))).await.unwrap();
     assert_eq!(restored.path.as_str(), "/me/b");
     client.retire_cluster("alpha").await.unwrap();
-    client.set_repair("alpha", true, false).await.unwrap();
+    let pause = SetRepairRequest { cluster: "alpha".to_owned(), paused: Some(true), ..SetRepairRequest::default() };
+    client.clusters().set_repair(pause).await.unwrap();
     client.order_node("alpha", NodeId::new(2), NodeOrder::Drain(None), false).await.unwrap();
     for call in calls {
         assert!(fake.world.count(call) >= 2, "{call}");

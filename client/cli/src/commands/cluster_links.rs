@@ -24,13 +24,8 @@ pub(super) async fn change(context: &Context, args: LinkArgs, is_linked: bool) -
     let (console, client) = (&context.console, &context.connection(None).await?.client);
     // Cluster names are lower case.
     let [first, second] = [args.first, args.second].map(|name| name.to_ascii_lowercase());
-    let (verb, state) = if is_linked {
-        client.link_clusters(&first, &second, args.dry_run).await?;
-        ("link", "linked")
-    } else {
-        client.unlink_clusters(&first, &second, args.dry_run).await?;
-        ("unlink", "not linked")
-    };
+    client.clusters().set_linked(&first, &second, is_linked, args.dry_run).await?;
+    let (verb, state) = if is_linked { ("link", "linked") } else { ("unlink", "not linked") };
     if args.dry_run {
         return print_planned(console, &first, &format!("{verb} clusters {first} and {second}"));
     }

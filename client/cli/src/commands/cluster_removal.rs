@@ -54,11 +54,9 @@ pub struct RetireArgs {
 
 pub(super) async fn drain(context: &Context, args: DrainArgs) -> Result<(), Failure> {
     let (console, client, name) = (&context.console, &context.connection(None).await?.client, &args.name);
-    let (mut status, action) = match args.cancel {
-        true => (client.cancel_cluster_drain(name, args.dry_run).await?, "cancel the drain of"),
-        false => (client.drain_cluster(name, args.dry_run).await?, "move all files out of"),
-    };
+    let mut status = client.clusters().set_draining(name, !args.cancel, args.dry_run).await?;
     if args.dry_run {
+        let action = if args.cancel { "cancel the drain of" } else { "move all files out of" };
         return print_planned(console, name, &format!("{action} cluster {name}"));
     }
     if args.wait {

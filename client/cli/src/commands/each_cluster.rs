@@ -2,6 +2,7 @@
 
 use client::names::ClusterState;
 use client::{Client, Error};
+use proto::names::v1::SetRepairRequest;
 use serde_json::json;
 
 use crate::context::Context;
@@ -34,18 +35,24 @@ impl BackgroundTask {
     }
 
     async fn set(self, client: &Client, cluster: &str, action: Action) -> Result<(), Error> {
-        let paused = action == Action::Pause;
-        match self {
-            Self::Repair { .. } if action == Action::Stop => client.stop_repair(cluster).await,
-            Self::Rebalancing if action == Action::Stop => client.stop_rebalance(cluster).await,
-            Self::Verification if action == Action::Stop => client.stop_scrub(cluster).await,
-            Self::Repair { force, accept_unplanned } => {
-                client.set_repair(cluster, paused, force).await?;
-                if accept_unplanned { client.accept_unplanned(cluster).await } else { Ok(()) }
+        let empty = || SetRepairRequest { cluster: cluster.to_owned(), ..SetRepairRequest::default() };
+        let paused = Some(action != Action::Start);
+        let stops = action == Action::Stop;
+        let request = match self {
+            Self::Repair { force, .. } => {
+                SetRepairRequest { paused, accept_losses: force, cancel_copies: stops, ..empty() }
             }
-            Self::Rebalancing => client.set_rebalance(cluster, paused).await,
-            Self::Verification => client.set_scrub(cluster, paused).await,
+            Self::Rebalancing => SetRepairRequest { rebalance_paused: paused, cancel_copies: stops, ..empty() },
+            Self::Verification if stops => SetRepairRequest { scrub_cancel: true, ..empty() },
+            Self::Verification => {
+                SetRepairRequest { scrub_paused: paused, scrub_now: action == Action::Start, ..empty() }
+            }
+        };
+        client.clusters().set_repair(request).await?;
+        if matches!(self, Self::Repair { accept_unplanned: true, .. }) {
+            client.clusters().set_repair(SetRepairRequest { accept_unplanned: true, ..empty() }).await?;
         }
+        Ok(())
     }
 }
 

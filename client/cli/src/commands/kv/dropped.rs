@@ -80,10 +80,7 @@ pub(super) async fn drop(context: &Context, args: DropArgs) -> Result<(), Failur
         }
         context.confirm(format!("Delete {object}?")).await?;
     }
-    match args.permanent {
-        true => client.drop_store_permanently(name).await?,
-        false => client.drop_store(name).await?,
-    }
+    client.stores().drop(name, args.permanent).await?;
     if let Some(window) = window {
         console.message(&format!("To undo the drop, run `dbfs kv restore {name}` within {}.", human::span(window)));
     }
