@@ -37,6 +37,15 @@ impl Client {
     /// chunkserver, the client asks that chunkserver for the supernodes, and the chunkserver's cluster becomes the
     /// [home cluster](crate::overlay).
     ///
+    /// ```no_run
+    /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
+    /// # use dbfs_client::{Client, Settings};
+    /// let settings = Settings::new(vec!["s1.example.org:7001".to_owned()], std::fs::read_to_string("ca.pem")?);
+    /// let client: Client = Client::connect(settings).await?;
+    /// let for_another_task: Client = client.clone();
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// `Unreachable` if none answers, `Tls` if the CA certificate is invalid, `Protocol` if the protocol versions are
     /// incompatible.
@@ -50,6 +59,23 @@ impl Client {
     /// Creates the idempotency key for a new upload. A caller that stores the key can retry the upload even if this
     /// process exits.
     ///
+    /// ```no_run
+    /// # async fn run(client: dbfs_client::Client, path: common::path::RemotePath) -> Result<(), dbfs_client::Error> {
+    /// # use {common::error::Kind, dbfs_client::Error, dbfs_client::upload::{Source, UploadKey, UploadOptions}};
+    /// let key: UploadKey = client.upload_key().await?;
+    /// loop {
+    ///     let options = UploadOptions { key: Some(key), ..UploadOptions::default() };
+    ///     match client.upload(Source::file("report.pdf"), &path, options).await {
+    ///         Err(Error::OutcomeUnknown { .. }) => continue,
+    ///         Err(error @ Error::UploadFailed { .. }) => eprintln!("not stored: {}", error.code()),
+    ///         Err(error) if error.kind() == Kind::Retry => continue,
+    ///         result => println!("stored version {}", result?.version),
+    ///     }
+    ///     break;
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// `Unreachable` if no supernode returns the cluster time of the names group.
     pub async fn upload_key(&self) -> Result<UploadKey, Error> {
@@ -58,6 +84,14 @@ impl Client {
 
     /// Stores `source` at `to` as one new version, and creates missing directories. The version becomes visible
     /// atomically, and the receipt states its durability.
+    ///
+    /// ```no_run
+    /// # async fn run(client: dbfs_client::Client, path: common::path::RemotePath) -> Result<(), dbfs_client::Error> {
+    /// # use dbfs_client::upload::{Condition, Source, UploadOptions, UploadReceipt};
+    /// let options = UploadOptions { condition: Condition::Absent, ..UploadOptions::default() };
+    /// let receipt: UploadReceipt = client.upload(Source::stream(tokio::io::stdin()), &path, options).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// `UploadFailed` means that the version will never appear, and the error's source says why. After
@@ -81,6 +115,13 @@ impl Client {
     /// The chunk size depends on the current version of `to`, so a retry that reuses only the idempotency key may be
     /// refused. Use [`handles::Uploads::resume_changes`] instead.
     ///
+    /// ```no_run
+    /// # async fn run(client: dbfs_client::Client, path: common::path::RemotePath) -> Result<(), dbfs_client::Error> {
+    /// # use dbfs_client::upload::{Source, UploadDetails, UploadOptions};
+    /// let sent: UploadDetails = client.upload_changes(Source::file("vm.img"), &path, UploadOptions::default()).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// The same as for [`Client::upload`].
     pub async fn upload_changes(
@@ -95,6 +136,14 @@ impl Client {
     /// Replaces the file at `path` atomically: readers see the old version or the new one, never a mixture. If
     /// `if_match` is given, the file is replaced only if that version is current. Sends only
     /// [the changes](Client::upload_changes).
+    ///
+    /// ```no_run
+    /// # async fn run(client: dbfs_client::Client, path: common::path::RemotePath) -> Result<(), dbfs_client::Error> {
+    /// # use dbfs_client::upload::{Source, UploadOptions, UploadReceipt};
+    /// let seen = client.stat(&path).await?.version();
+    /// let receipt: UploadReceipt = client.update(Source::bytes("new"), &path, seen, UploadOptions::default()).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// The errors of [`Client::upload`]. `Refused` inside `UploadFailed` if there is no file, or if another version is
@@ -112,6 +161,13 @@ impl Client {
 
     /// Reads a file. Verifies every block and, if the whole file is read, the digest of each chunk and of the file.
     ///
+    /// ```no_run
+    /// # async fn run(client: dbfs_client::Client, path: common::path::RemotePath) -> Result<(), dbfs_client::Error> {
+    /// # use dbfs_client::download::{DownloadOptions, Sink};
+    /// client.download(&path, Sink::writer(tokio::io::stdout()), DownloadOptions::default()).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// `NotFound`, `NotAFile`, `ChunkNotReadable` if every copy of a chunk is corrupt or unreachable, `Local` if the
     /// sink fails, `Invalid` for a range that begins after the end of the file.
@@ -126,6 +182,13 @@ impl Client {
 
     /// Opens the current version of a file for random access, or else `version`, which may be anywhere in the bucket or
     /// its trash.
+    ///
+    /// ```no_run
+    /// # async fn run(client: dbfs_client::Client, path: common::path::RemotePath) -> Result<(), dbfs_client::Error> {
+    /// let reader: dbfs_client::download::Reader = client.open_reader(&path, None).await?;
+    /// let second_page = reader.read_at(4096, 4096).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// `NotFound`, `NotAFile`.
@@ -164,6 +227,15 @@ impl Client {
     /// Waits up to 1 s for background work: reports of unreadable copies (so that clusters can repair them), writes to
     /// the shared cache, and the report of cache hits to the supernodes. Call this after the last download of a
     /// process.
+    ///
+    /// ```no_run
+    /// # async fn run(client: dbfs_client::Client, path: common::path::RemotePath) -> Result<(), dbfs_client::Error> {
+    /// # use dbfs_client::download::{DownloadOptions, Sink};
+    /// let result = client.download(&path, Sink::file("copy.pdf"), DownloadOptions::default()).await;
+    /// client.finish_reports().await;
+    /// result?;
+    /// # Ok(()) }
+    /// ```
     pub async fn finish_reports(&self) {
         self.0.report_cache_use(Duration::ZERO);
         self.0.finish_reports(REPORTS_TIME_MAX).await;

@@ -93,6 +93,14 @@ impl Client {
     /// Whether the content of `file` has the BLAKE3 `digest`. If the file [has parts](Entry::has_parts), reads it to
     /// compute the digest. A [lost](Entry::is_lost) file has no content.
     ///
+    /// ```no_run
+    /// # async fn run(client: dbfs_client::Client, path: common::path::RemotePath) -> Result<(), dbfs_client::Error> {
+    /// # use common::ids::Digest;
+    /// let expected = Digest::new(*blake3::hash(b"hello").as_bytes());
+    /// let is_expected: bool = client.has_content(&client.stat(&path).await?, expected).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// The same as for [`Client::download`].
     pub fn has_content<'a>(&'a self, file: &'a Entry, digest: Digest) -> BoxFuture<'a, Result<bool, Error>> {

@@ -93,6 +93,14 @@ impl Client {
     /// Logs in with an access key, which this client and its clones use from now on. Whenever the token expires or is
     /// revoked, the client logs in again, even during a transfer.
     ///
+    /// ```no_run
+    /// # async fn run(client: dbfs_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// # use {dbfs_client::access::KeyCredentials, std::env};
+    /// let key = KeyCredentials::new(env::var("DBFS_ACCESS_KEY_ID")?, env::var("DBFS_SECRET_ACCESS_KEY")?);
+    /// client.login_with_key(key).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// `Denied` with `E_LOGIN` if the key is wrong, revoked or expired, or if its user is disabled. Later calls fail
     /// in the same way once the key stops being valid.

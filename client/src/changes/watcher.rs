@@ -46,6 +46,13 @@ pub struct Watcher {
 impl Client {
     /// Returns the cursor after all acknowledged changes in the bucket of `path`.
     ///
+    /// ```no_run
+    /// # async fn run(client: dbfs_client::Client, path: common::path::RemotePath)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// std::fs::write("cursor.txt", client.change_cursor(&path).await?.to_string())?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// `Denied` or `NotFound` without the right `list`; `E_BUCKET_STATE` if the bucket does not record changes.
     pub async fn change_cursor(&self, path: &RemotePath) -> Result<Cursor, Error> {
@@ -54,6 +61,15 @@ impl Client {
     }
 
     /// Returns a reader of the changes after `cursor`. `path` is a bucket, or a path in it that need not exist.
+    ///
+    /// ```no_run
+    /// # async fn run(client: dbfs_client::Client, path: common::path::RemotePath)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// let cursor: dbfs_client::changes::Cursor = std::fs::read_to_string("cursor.txt")?.parse()?;
+    /// let batch = client.watch(&path, cursor).read().await?;
+    /// println!("{} changes up to {}", batch.changes.len(), batch.cursor);
+    /// # Ok(()) }
+    /// ```
     pub fn watch(&self, path: &RemotePath, cursor: Cursor) -> Watcher {
         Watcher { client: self.clone(), path: path.clone(), cursor, changes_max: 0 }
     }

@@ -16,6 +16,16 @@ impl Client {
     /// input and streams are cut at line ends, so other clients' bytes may come between two lines, but never within a
     /// line of up to 128 KiB. A stream's lines are stored about a second after they arrive.
     ///
+    /// ```no_run
+    /// # async fn run(client: dbfs_client::Client, path: common::path::RemotePath) -> Result<(), dbfs_client::Error> {
+    /// # use dbfs_client::upload::{AppendError, AppendOptions, Source};
+    /// if let Err(error) = client.append(Source::bytes("started\n"), &path, AppendOptions::default()).await {
+    ///     let AppendError { appended, in_doubt, .. } = error;
+    ///     let may_repeat = appended.get() == 0 && in_doubt.get() == 0;
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// Those of [`Uploads::check_append`] and [`Client::upload`], with the number of bytes that were appended.
     pub fn append<'a>(

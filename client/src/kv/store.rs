@@ -47,6 +47,15 @@ pub struct Store {
 impl Client {
     /// Opens a store. The handle stays usable for as long as the client's login does.
     ///
+    /// ```no_run
+    /// # async fn run(client: dbfs_client::Client) -> Result<(), dbfs_client::Error> {
+    /// # use dbfs_client::kv::{Batch, Store};
+    /// let store: Store = client.open_store("sessions").await?;
+    /// store.batch(Batch::new().increment("{bank}ada", -5).increment("{bank}grace", 5)).await?;
+    /// let for_another_task: Store = store.clone();
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// `NotFound` if there is no such store, or if the caller has no right in it.
     pub async fn open_store(&self, name: &str) -> Result<Store, Error> {

@@ -54,6 +54,16 @@ impl Client {
     /// a directory and its content. In a bucket with history this is not atomic: the files are deleted one by one,
     /// which also needs the right `list`.
     ///
+    /// ```no_run
+    /// # async fn run(client: dbfs_client::Client, path: common::path::RemotePath) -> Result<(), dbfs_client::Error> {
+    /// # use {common::error::Kind, dbfs_client::names::{DeleteOptions, Deleted}};
+    /// let deleted: Option<Deleted> = match client.delete(&path, DeleteOptions::default()).await {
+    ///     Err(error) if error.kind() == Kind::NotFound => None,
+    ///     result => Some(result?),
+    /// };
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// `NotFound`, `Denied`. `Conflict` if `if_version` is not current, if a directory is not empty, or if a file is
     /// locked.

@@ -17,6 +17,15 @@ use crate::handles::Files;
 impl Client {
     /// Returns the entry at `path`.
     ///
+    /// ```no_run
+    /// # async fn run(client: dbfs_client::Client, path: common::path::RemotePath) -> Result<(), dbfs_client::Error> {
+    /// # use {common::ids::Digest, dbfs_client::names::Entry};
+    /// let entry: Entry = client.stat(&path).await?;
+    /// let digest: Option<Digest> = entry.digest();
+    /// let cache_key: Option<Digest> = entry.stable_digest();
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// `NotFound` if nothing is there, or if the caller is not allowed to see it.
     pub async fn stat(&self, path: &RemotePath) -> Result<Entry, Error> {
@@ -25,17 +34,42 @@ impl Client {
     }
 
     /// Lists the directory `path` page by page; `/` lists the buckets that the caller may see.
+    ///
+    /// ```no_run
+    /// # async fn run(client: dbfs_client::Client, path: common::path::RemotePath) -> Result<(), dbfs_client::Error> {
+    /// # use dbfs_client::names::ListOptions;
+    /// let mut pages = client.list(&path, ListOptions { recursive: true, ..ListOptions::default() });
+    /// while let Some(entries) = pages.next_page().await? {
+    ///     println!("{} more files", entries.len());
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn list(&self, path: &RemotePath, options: ListOptions) -> Pages {
         self.files().list_entries(path, options, false)
     }
 
     /// Finds the files below `path` that match `query`, page by page.
+    ///
+    /// ```no_run
+    /// # async fn run(client: dbfs_client::Client, path: common::path::RemotePath) -> Result<(), dbfs_client::Error> {
+    /// # use dbfs_client::names::{Pages, SearchQuery};
+    /// let mut found: Pages = client.search(&path, SearchQuery { pattern: "*.txt".into(), ..SearchQuery::default() });
+    /// let first_page = found.next_page().await?;
+    /// # Ok(()) }
+    /// ```
     pub fn search(&self, path: &RemotePath, query: SearchQuery) -> Pages {
         self.files().search_with(path, query, SearchOptions::default())
     }
 
     /// Creates a directory and its missing parents. An existing directory is not an error. If `metadata` is not empty,
     /// it replaces the directory's metadata.
+    ///
+    /// ```no_run
+    /// # async fn run(client: dbfs_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// # use {dbfs_client::names::Entry, std::collections::BTreeMap};
+    /// let directory: Entry = client.make_directory(&"/ada/notes/2026".parse()?, BTreeMap::new()).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// `Denied`, `Conflict` if a file has the path of the directory or of a parent, `Invalid` if the metadata is too
@@ -47,6 +81,13 @@ impl Client {
     /// Moves a file or directory within one bucket. With `replace`, an existing file at `to` is replaced. A file that
     /// has a [history](crate::versions) gets a new version number. A file that keeps an alias as its name keeps its S3
     /// key, so its new path may differ from `to`.
+    ///
+    /// ```no_run
+    /// # async fn run(client: dbfs_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// # use dbfs_client::names::Entry;
+    /// let moved: Entry = client.rename(&"/ada/draft.txt".parse()?, &"/ada/final.txt".parse()?, false).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// `NotFound`, `Denied`, `Conflict` if `to` exists, `Invalid` if `from` and `to` are in different buckets.

@@ -89,6 +89,12 @@ pub struct Login {
 impl Client {
     /// Exchanges a password for a token, which this client and its clones use from now on.
     ///
+    /// ```no_run
+    /// # async fn run(client: dbfs_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// client.login("ada", &std::env::var("DBFS_PASSWORD")?).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// `Denied` if the name or the password is wrong, or if the user is disabled.
     pub async fn login(&self, user: &str, password: &str) -> Result<Login, Error> {
