@@ -338,10 +338,11 @@ impl Bucket {
     fn delete_version(&mut self, interface: Interface) {
         let Some((key, index, file)) = self.pick_version() else { return };
         let version = file.version.unwrap();
-        assert!(match interface == Interface::Library && self.is_restorable(&key) {
-            true =>
-                self.library(self.client.delete_version(&self.path(&self.model.path(&key)), VersionId::new(version))),
-            false => accepted(&self.s3.send("DELETE", &format!("{key}?versionId={version}"), &[], b"")),
+        assert!(if interface == Interface::Library && self.is_restorable(&key) {
+            let path = self.path(&self.model.path(&key));
+            self.library(self.client.versions().delete(&path, VersionId::new(version)))
+        } else {
+            accepted(&self.s3.send("DELETE", &format!("{key}?versionId={version}"), &[], b""))
         });
         self.model.delete_version(&key, index);
         if index == 0 {
