@@ -35,12 +35,6 @@ impl Crc64 {
     }
 }
 
-impl std::fmt::Debug for Crc64 {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Crc64({:016x})", self.finish())
-    }
-}
-
 /// The checksum of one block of a chunk: its [`crc64`] XORed with a hash of the attempt id and the block's index in
 /// the chunk. A block that was swapped with another or written to the wrong place therefore fails verification (P5),
 /// even if its bytes are intact.

@@ -157,12 +157,6 @@ impl TicketVerifier {
     }
 }
 
-impl std::fmt::Debug for TicketVerifier {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "TicketVerifier({} tickets)", self.valid.len())
-    }
-}
-
 fn check_signature<'k>(keys: &'k [VerifyingKey], ticket: &[u8]) -> Result<(&'k VerifyingKey, Body), Error> {
     if ticket.len() > TICKET_BYTES_MAX {
         return Err(Error::Forged);

@@ -223,9 +223,3 @@ impl Cluster {
         self.group.scan(query).await.map_err(|error| group_error(&error))
     }
 }
-
-impl std::fmt::Debug for Cluster {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Cluster({}, node {})", self.cluster_id(), self.node_id())
-    }
-}

@@ -147,12 +147,6 @@ impl NodeContext {
     }
 }
 
-impl std::fmt::Debug for NodeContext {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "NodeContext(node {}, epoch {})", self.node_id(), self.epoch())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;

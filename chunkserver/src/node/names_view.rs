@@ -154,12 +154,6 @@ impl NamesView {
     }
 }
 
-impl std::fmt::Debug for NamesView {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "NamesView({:?})", self.view.read().time)
-    }
-}
-
 /// The logins that have ended. Each is kept until all tickets and grants issued to it have expired.
 #[derive(Default)]
 struct EndedLogins {

@@ -380,12 +380,6 @@ impl Store {
     }
 }
 
-impl std::fmt::Debug for Store {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_list().entries(self.0.disks().map(|handle| handle.disk.owner.disk)).finish()
-    }
-}
-
 #[cfg(test)]
 mod fuzz;
 #[cfg(test)]

@@ -240,12 +240,6 @@ impl BufferPool {
         BufferSize::fitting(bytes).and_then(|size| self.try_take(size)).unwrap_or_else(|| AlignedBuf::unpooled(bytes))
     }
 
-    /// The total size of the buffers in use.
-    pub fn bytes_in_use(&self) -> ByteCount {
-        let free = self.0.room.available_permits() * PAGE_BYTES;
-        ByteCount::new(self.0.bytes_max.saturating_sub(free) as u64)
-    }
-
     fn reuse_or_allocate(&self, size: BufferSize, permit: OwnedSemaphorePermit) -> AlignedBuf {
         let kept = self.0.idle.lock().pop(size);
         AlignedBuf {
@@ -253,12 +247,6 @@ impl BufferPool {
             length: 0,
             home: Some(PoolSlot { pool: Arc::clone(&self.0), size, _permit: permit }),
         }
-    }
-}
-
-impl std::fmt::Debug for BufferPool {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "BufferPool({:?} in use)", self.bytes_in_use())
     }
 }
 
@@ -320,7 +308,7 @@ mod tests {
         assert_eq!(again.as_slice().as_ptr(), address);
         assert!(again.is_empty());
         drop((again, second));
-        assert_eq!(pool.bytes_in_use(), ByteCount::new(0));
+        assert_eq!(pool.0.room.available_permits() * PAGE_BYTES, pool.0.bytes_max);
     }
 
     #[tokio::test]

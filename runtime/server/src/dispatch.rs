@@ -57,7 +57,7 @@ macro_rules! calls {
 }
 
 /// Runs the handlers of one server's requests.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Dispatcher {
     pub clock: Clock,
     pub random: Random,
@@ -75,12 +75,6 @@ pub struct QuorumCheck(Arc<dyn Fn() -> bool + Send + Sync>);
 impl QuorumCheck {
     pub fn new(check: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self(Arc::new(check))
-    }
-}
-
-impl std::fmt::Debug for QuorumCheck {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("QuorumCheck").field(&(self.0)()).finish()
     }
 }
 

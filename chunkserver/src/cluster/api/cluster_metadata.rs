@@ -20,7 +20,7 @@ use crate::cluster::{Cluster, divergences};
 
 const VERSIONS_MAX: u32 = 1000;
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct MetadataService(pub Arc<Cluster>);
 
 server::calls! { ClusterMetadata for MetadataService(Cluster) {

@@ -26,11 +26,11 @@ use super::{
 };
 use crate::cluster::Cluster;
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct FilesService(pub Arc<Cluster>);
 
 /// The service for the cluster's own nodes. A node may not call it on behalf of another node.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct NodesService(pub Arc<Cluster>);
 
 impl Cluster {

@@ -434,9 +434,3 @@ fn small_buffer(length: Option<u64>) -> Option<BufferSize> {
     let length = usize::try_from(length?).ok()?;
     if length <= PIPELINED_BYTES_MAX { BufferSize::fitting(length) } else { None }
 }
-
-impl std::fmt::Debug for DataPlane {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "DataPlane(node {})", self.me())
-    }
-}

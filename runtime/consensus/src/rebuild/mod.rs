@@ -239,17 +239,5 @@ impl Rebuild {
     }
 }
 
-impl std::fmt::Debug for StoppedMember {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "StoppedMember({})", self.name())
-    }
-}
-
-impl std::fmt::Debug for Rebuild {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Rebuild({})", self.name())
-    }
-}
-
 #[cfg(test)]
 mod fuzz;

@@ -86,12 +86,6 @@ impl Routes {
     }
 }
 
-impl std::fmt::Debug for Routes {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_set().entries(self.services.keys()).finish()
-    }
-}
-
 impl Service<Request<Body>> for Routes {
     type Response = Response<Body>;
     type Error = Infallible;
