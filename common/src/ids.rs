@@ -7,6 +7,8 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
+use hex::FromHex;
+
 /// A string is not an identifier of the expected kind.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("'{text}' is not a {kind}: expected {expected}")]
@@ -14,6 +16,16 @@ pub struct ParseIdError {
     kind: &'static str,
     expected: &'static str,
     text: String,
+}
+
+impl ParseIdError {
+    fn of_text(kind: &'static str, expected: &'static str, text: &str) -> Self {
+        Self { kind, expected, text: text.to_owned() }
+    }
+
+    fn of_bytes(kind: &'static str, expected: &'static str, bytes: &[u8]) -> Self {
+        Self { kind, expected, text: format!("{} bytes", bytes.len()) }
+    }
 }
 
 macro_rules! counter {
@@ -50,11 +62,7 @@ macro_rules! counter {
         impl FromStr for $name {
             type Err = ParseIdError;
             fn from_str(text: &str) -> Result<Self, ParseIdError> {
-                text.parse().map(Self).map_err(|_| ParseIdError {
-                    kind: $kind,
-                    expected: "a decimal number",
-                    text: text.to_owned(),
-                })
+                text.parse().map(Self).map_err(|_| ParseIdError::of_text($kind, "a decimal number", text))
             }
         }
     };
@@ -81,37 +89,28 @@ macro_rules! token {
 
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                write_hex(f, &self.0)
+                f.write_str(&hex::encode(self.0))
             }
         }
 
         impl fmt::Debug for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                write!(f, concat!(stringify!($name), "("))?;
-                write_hex(f, &self.0)?;
-                f.write_str(")")
+                write!(f, concat!(stringify!($name), "({})"), self)
             }
         }
 
         impl FromStr for $name {
             type Err = ParseIdError;
             fn from_str(text: &str) -> Result<Self, ParseIdError> {
-                parse_hex(text).map(Self).ok_or_else(|| ParseIdError {
-                    kind: $kind,
-                    expected: "32 hexadecimal digits",
-                    text: text.to_owned(),
-                })
+                let bits = FromHex::from_hex(text);
+                bits.map(Self).map_err(|_| ParseIdError::of_text($kind, "32 hexadecimal digits", text))
             }
         }
 
         impl TryFrom<&[u8]> for $name {
             type Error = ParseIdError;
             fn try_from(bytes: &[u8]) -> Result<Self, ParseIdError> {
-                bytes.try_into().map(Self).map_err(|_| ParseIdError {
-                    kind: $kind,
-                    expected: "16 bytes",
-                    text: format!("{} bytes", bytes.len()),
-                })
+                bytes.try_into().map(Self).map_err(|_| ParseIdError::of_bytes($kind, "16 bytes", bytes))
             }
         }
 
@@ -307,22 +306,14 @@ impl FromStr for AttemptId {
             let (epoch, sequence) = text.split_once('-')?;
             Some(Self { epoch: epoch.parse().ok()?, sequence: sequence.parse().ok()? })
         };
-        parse().ok_or_else(|| ParseIdError {
-            kind: "attempt id",
-            expected: "epoch-sequence, both decimal",
-            text: text.to_owned(),
-        })
+        parse().ok_or_else(|| ParseIdError::of_text("attempt id", "epoch-sequence, both decimal", text))
     }
 }
 
 impl TryFrom<&[u8]> for AttemptId {
     type Error = ParseIdError;
     fn try_from(bytes: &[u8]) -> Result<Self, ParseIdError> {
-        bytes.try_into().map(Self::from_bytes).map_err(|_| ParseIdError {
-            kind: "attempt id",
-            expected: "16 bytes",
-            text: format!("{} bytes", bytes.len()),
-        })
+        bytes.try_into().map(Self::from_bytes).map_err(|_| ParseIdError::of_bytes("attempt id", "16 bytes", bytes))
     }
 }
 
@@ -389,11 +380,7 @@ impl FromStr for ReplicaId {
             let (attempt, generation) = text.split_once('.')?;
             Some(Self { attempt: attempt.parse().ok()?, generation: generation.parse().ok()? })
         };
-        parse().ok_or_else(|| ParseIdError {
-            kind: "replica id",
-            expected: "epoch-sequence.generation, all decimal",
-            text: text.to_owned(),
-        })
+        parse().ok_or_else(|| ParseIdError::of_text("replica id", "epoch-sequence.generation, all decimal", text))
     }
 }
 
@@ -405,11 +392,7 @@ impl TryFrom<&[u8]> for ReplicaId {
             let generation = u64::from_be_bytes(generation.try_into().ok()?);
             Some(Self { attempt: AttemptId::from_bytes(*attempt), generation: Generation(generation) })
         };
-        parse().ok_or_else(|| ParseIdError {
-            kind: "replica id",
-            expected: "24 bytes",
-            text: format!("{} bytes", bytes.len()),
-        })
+        parse().ok_or_else(|| ParseIdError::of_bytes("replica id", "24 bytes", bytes))
     }
 }
 
@@ -431,7 +414,7 @@ impl Digest {
 
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write_hex(f, &self.0)
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -444,33 +427,15 @@ impl fmt::Debug for Digest {
 impl TryFrom<&[u8]> for Digest {
     type Error = ParseIdError;
     fn try_from(bytes: &[u8]) -> Result<Self, ParseIdError> {
-        bytes.try_into().map(Self).map_err(|_| ParseIdError {
-            kind: "digest",
-            expected: "32 bytes",
-            text: format!("{} bytes", bytes.len()),
-        })
+        bytes.try_into().map(Self).map_err(|_| ParseIdError::of_bytes("digest", "32 bytes", bytes))
     }
 }
 
 impl FromStr for Digest {
     type Err = ParseIdError;
     fn from_str(text: &str) -> Result<Self, ParseIdError> {
-        let halves = text.split_at_checked(32).and_then(|(one, other)| Some([parse_hex(one)?, parse_hex(other)?]));
-        let bytes = halves.and_then(|halves| halves.concat().try_into().ok());
-        bytes.map(Self).ok_or_else(|| ParseIdError {
-            kind: "digest",
-            expected: "64 hexadecimal digits",
-            text: text.to_owned(),
-        })
+        FromHex::from_hex(text).map(Self).map_err(|_| ParseIdError::of_text("digest", "64 hexadecimal digits", text))
     }
-}
-
-fn write_hex(f: &mut fmt::Formatter<'_>, bytes: &[u8]) -> fmt::Result {
-    f.write_str(&hex::encode(bytes))
-}
-
-fn parse_hex(text: &str) -> Option<[u8; 16]> {
-    hex::FromHex::from_hex(text).ok()
 }
 
 #[cfg(test)]

@@ -18,14 +18,8 @@ const PERIOD: Duration = Duration::from_secs(5);
 const FILES: [&str; 3] = ["ca.pem", "node.pem", "node.key"];
 
 /// A cloneable handle that requests a reload of the process's certificates, and of a node's disks.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Reload(watch::Sender<u64>);
-
-impl Default for Reload {
-    fn default() -> Self {
-        Self(watch::Sender::new(0))
-    }
-}
 
 impl Reload {
     /// Returns a receiver that is notified of each reload request.

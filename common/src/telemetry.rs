@@ -150,34 +150,14 @@ impl Write for EscapingWriter<'_, '_> {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use std::io;
-    use std::sync::Arc;
-
-    use parking_lot::Mutex;
-
     use super::*;
-
-    #[derive(Clone, Default)]
-    struct LogBuffer(Arc<Mutex<Vec<u8>>>);
-
-    impl io::Write for LogBuffer {
-        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0.lock().extend(bytes);
-            Ok(bytes.len())
-        }
-
-        fn flush(&mut self) -> io::Result<()> {
-            Ok(())
-        }
-    }
 
     /// The log output of `work`.
     pub(crate) fn capture_logs(work: impl FnOnce()) -> String {
-        let lines = LogBuffer::default();
-        let writer = lines.clone();
-        let subscriber = subscriber(EnvFilter::new("debug"), move || writer.clone(), false, None);
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let subscriber = subscriber(EnvFilter::new("debug"), log.reopen().unwrap(), false, None);
         tracing::dispatcher::with_default(&subscriber, work);
-        String::from_utf8(std::mem::take(&mut *lines.0.lock())).unwrap()
+        std::fs::read_to_string(log.path()).unwrap()
     }
 
     #[test]

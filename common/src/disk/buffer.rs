@@ -46,15 +46,6 @@ impl BufferSize {
         Self::ALL.into_iter().find(|size| size.bytes() >= bytes)
     }
 
-    const fn slot(self) -> usize {
-        match self {
-            BufferSize::Page => 0,
-            BufferSize::Block => 1,
-            BufferSize::Pipelined => 2,
-            BufferSize::Bulk => 3,
-        }
-    }
-
     const fn permits(self) -> u32 {
         (self.bytes() / PAGE_BYTES) as u32
     }
@@ -254,7 +245,7 @@ impl Shared {
     fn recycle(&self, size: BufferSize, pages: Pages) {
         let mut idle = self.idle.lock();
         if idle.bytes + size.bytes() <= self.bytes_max
-            && let Some(slot) = idle.pages.get_mut(size.slot())
+            && let Some(slot) = idle.pages.get_mut(size as usize)
         {
             slot.push(pages);
             idle.bytes += size.bytes();
@@ -264,7 +255,7 @@ impl Shared {
 
 impl FreeLists {
     fn pop(&mut self, size: BufferSize) -> Option<Pages> {
-        let pages = self.pages.get_mut(size.slot())?.pop()?;
+        let pages = self.pages.get_mut(size as usize)?.pop()?;
         self.bytes = self.bytes.saturating_sub(size.bytes());
         Some(pages)
     }

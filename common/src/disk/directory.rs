@@ -9,7 +9,7 @@
 
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions, TryLockError};
-use std::io;
+use std::io::{self, IoSlice};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -246,7 +246,7 @@ impl DriverFile for DirectoryFile {
     }
 
     fn write(&self, offset: u64, parts: Vec<Bytes>) -> Pending<io::Result<()>> {
-        self.run(Operation::Write, move |opened| write_fully(opened, &parts, offset))
+        self.run(Operation::Write, move |opened| write_fully(opened, parts, offset))
     }
 
     fn cache_writes(&self, enabled: bool) {
@@ -315,52 +315,31 @@ pub fn copied_parts() -> u64 {
 
 static COPIED_PARTS: AtomicU64 = AtomicU64::new(0);
 
-fn write_fully(opened: &OpenFile, parts: &[Bytes], offset: u64) -> io::Result<()> {
-    let mut copies = Vec::new();
+fn write_fully(opened: &OpenFile, mut parts: Vec<Bytes>, mut offset: u64) -> io::Result<()> {
+    parts.retain(|part| !part.is_empty());
     if opened.direct {
         if parts.iter().any(|part| !part.len().is_multiple_of(PAGE_BYTES)) {
             return Err(io::ErrorKind::InvalidInput.into());
         }
-        let crooked = |part: &&Bytes| !part.as_ptr().addr().is_multiple_of(PAGE_BYTES);
-        copies.extend(parts.iter().filter(crooked).map(|part| AlignedBuf::copied_from(part)));
-        COPIED_PARTS.fetch_add(copies.len() as u64, Ordering::Relaxed);
-    }
-    let mut copies = copies.iter();
-    let mut rest: Vec<&[u8]> = Vec::with_capacity(parts.len());
-    for part in parts.iter().filter(|part| !part.is_empty()) {
-        let straight = !opened.direct || part.as_ptr().addr().is_multiple_of(PAGE_BYTES);
-        let copy = if straight { None } else { copies.next() };
-        rest.push(copy.map_or(part.as_ref(), AlignedBuf::as_slice));
-    }
-    let mut at = offset;
-    let mut rest = rest.as_slice();
-    let mut first: &[u8] = &[];
-    loop {
-        if first.is_empty() {
-            match rest.split_first() {
-                None => return Ok(()),
-                Some((next, behind)) => (first, rest) = (next, behind),
-            }
+        for part in parts.iter_mut().filter(|part| !part.as_ptr().addr().is_multiple_of(PAGE_BYTES)) {
+            *part = AlignedBuf::copied_from(part).freeze();
+            COPIED_PARTS.fetch_add(1, Ordering::Relaxed);
         }
-        let mut batch = Vec::with_capacity(rest.len() + 1);
-        batch.push(first);
-        batch.extend_from_slice(rest);
-        let mut written = match raw::write_vectored_at(&opened.file, &batch, at) {
+    }
+    let mut slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
+    let mut rest = slices.as_mut_slice();
+    while !rest.is_empty() {
+        match raw::write_vectored_at(&opened.file, rest, offset) {
             Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-            Ok(written) => written,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) => return Err(error),
-        };
-        at += written as u64;
-        while written >= first.len() {
-            written -= first.len();
-            match rest.split_first() {
-                None => return Ok(()),
-                Some((next, behind)) => (first, rest) = (next, behind),
+            Ok(written) => {
+                offset += written as u64;
+                IoSlice::advance_slices(&mut rest, written);
             }
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
         }
-        first = first.get(written..).unwrap_or_default();
     }
+    Ok(())
 }
 
 /// Runs the operation if the argument is true; otherwise reports that it was never started.

@@ -444,8 +444,9 @@ pub fn sync_file(file: &std::fs::File) -> io::Result<()> {
 
 /// The space on the file system that holds `path`, for files outside of data directories.
 pub fn space_at(path: &Path) -> io::Result<Space> {
-    let (total, free) = raw::space(path)?;
-    Ok(Space { total: ByteCount::new(total), available: ByteCount::new(free), file_system: file_system_id(path) })
+    let found = rustix::fs::statvfs(path)?;
+    let bytes = |blocks: u64| ByteCount::new(blocks.saturating_mul(found.f_frsize));
+    Ok(Space { total: bytes(found.f_blocks), available: bytes(found.f_bavail), file_system: file_system_id(path) })
 }
 
 /// Combines the device number of `path` with the kernel's boot id, because device numbers repeat across machines.

@@ -1,14 +1,11 @@
-//! The only unsafe code of the disk interface: page-aligned memory, and five system calls that the standard library
+//! The only unsafe code of the disk interface: page-aligned memory, and the system calls that the standard library
 //! lacks. Callers see safe functions only. Keep the file small enough to audit in one sitting.
 #![allow(unsafe_code, reason = "aligned memory and system calls, audited in this file alone")]
 
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
-use std::ffi::CString;
 use std::fs::File;
-use std::io;
+use std::io::{self, IoSlice};
 use std::os::fd::AsRawFd;
-use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
 use std::ptr::NonNull;
 
 /// The unit of positions, lengths and memory alignment: 4 KiB.
@@ -68,15 +65,11 @@ pub fn prefer_huge_pages(memory: &mut [u8]) {
 }
 
 /// Writes as many of `parts` at `offset` as one system call accepts; returns the number of bytes written.
-pub(super) fn write_vectored_at(file: &File, parts: &[&[u8]], offset: u64) -> io::Result<usize> {
-    let vectors: Vec<libc::iovec> = parts
-        .iter()
-        .take(PARTS_MAX)
-        .map(|part| libc::iovec { iov_base: part.as_ptr().cast_mut().cast(), iov_len: part.len() })
-        .collect();
-    let count = libc::c_int::try_from(vectors.len()).unwrap_or(libc::c_int::MAX);
-    // SAFETY: every vector describes a live slice, which the kernel only reads; the descriptor is open.
-    let written = unsafe { libc::pwritev(file.as_raw_fd(), vectors.as_ptr(), count, to_off_t(offset)?) };
+pub(super) fn write_vectored_at(file: &File, parts: &[IoSlice<'_>], offset: u64) -> io::Result<usize> {
+    let count = parts.len().min(PARTS_MAX) as libc::c_int;
+    // SAFETY: `IoSlice` has the layout of `iovec`, and describes a live slice, which the kernel only reads. The
+    // descriptor is open.
+    let written = unsafe { libc::pwritev(file.as_raw_fd(), parts.as_ptr().cast(), count, to_off_t(offset)?) };
     usize::try_from(written).map_err(|_| io::Error::last_os_error())
 }
 
@@ -102,21 +95,6 @@ fn fallocate(file: &File, mode: libc::c_int, offset: u64, length: u64) -> io::Re
             return Err(error);
         }
     }
-}
-
-/// The size of the file system that holds `path`, and the space that an unprivileged process may still use, in bytes.
-pub(super) fn space(path: &Path) -> io::Result<(u64, u64)> {
-    let path = CString::new(path.as_os_str().as_bytes())?;
-    let mut answer = std::mem::MaybeUninit::<libc::statvfs>::zeroed();
-    // SAFETY: the path ends with a zero byte. `answer` is writable and has the right type.
-    let outcome = unsafe { libc::statvfs(path.as_ptr(), answer.as_mut_ptr()) };
-    if outcome != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    // SAFETY: zeroed above, which is a valid value of this plain C structure, and filled by the kernel.
-    let answer = unsafe { answer.assume_init() };
-    let unit = answer.f_frsize;
-    Ok((unit.saturating_mul(answer.f_blocks), unit.saturating_mul(answer.f_bavail)))
 }
 
 fn to_off_t(offset: u64) -> io::Result<libc::off_t> {
