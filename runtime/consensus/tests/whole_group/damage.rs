@@ -8,20 +8,13 @@ use std::time::Duration;
 
 use crate::orders::order;
 use crate::support::{
-    Node, Set, cluster, copy_directory, leader, propose_somewhere, retry_read, run_for, running, set, times,
+    Node, Set, cluster, copy_directory, leader, propose_somewhere, retry_read, run_for, running, set,
+    set_join_addresses, times, voters,
 };
 use dbfs_consensus::{Error, GroupStatus, MemberOrder, Restored, Settings, restore_member};
 use dbfs_tests::eventually;
 use dbfs_tests::partition::Cuts;
 use proto::raft_log::v1::Membership;
-
-/// Gives each member the addresses of all others, as an installation's configuration does.
-fn set_join_addresses(nodes: &mut [Node]) {
-    let addresses: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
-    for node in nodes {
-        node.settings.join = addresses.clone();
-    }
-}
 
 fn is_voter(nodes: &[Node], at: usize, id: common::ids::NodeId) -> bool {
     nodes[at].group().status().member(id).is_some_and(|member| member.voter)
@@ -185,11 +178,7 @@ async fn a_founder_that_fetches_its_log_does_not_elect_itself() {
         node.start().await;
         nodes.push(node);
     }
-    eventually("all vote", async || {
-        let voters = |node: &Node| node.group().status().members.iter().filter(|member| member.voter).count();
-        nodes.iter().all(|node| voters(node) == 3)
-    })
-    .await;
+    eventually("all vote", async || nodes.iter().all(|node| voters(&node.group().status()).len() == 3)).await;
     set_join_addresses(&mut nodes);
     nodes[0].stop().await;
     std::fs::remove_file(nodes[0].directory().join("log.db")).unwrap();

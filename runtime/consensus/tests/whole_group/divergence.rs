@@ -239,14 +239,7 @@ async fn follower_or_leader_with_other_tables_stops() {
 async fn failed_member_no_longer_answers_with_its_history() {
     let (_installation, nodes) = cluster(1, |_| {}).await;
     let group = nodes[0].group();
-    let status = group.status();
-    let envelope = Envelope {
-        protocol_version: proto::PROTOCOL_VERSION,
-        group: "names".to_owned(),
-        cluster_id: status.cluster_id.bytes().to_vec().into(),
-        from_node: status.node_id.get(),
-        ..Envelope::default()
-    };
+    let envelope = Envelope { to_node: 0, ..nodes[0].envelope(group.status().node_id.get()) };
     let request = InspectRequest { envelope: Some(envelope), digest_index: 0 };
     let mut caller = nodes[0].caller(&group.identity());
     let reply = eventually("the member to answer", async || caller.inspect(request.clone()).await).await;

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::support::{Counters, Installation, Node, cluster, epoch, leader, propose_somewhere, running, set, times};
+use crate::support::{
+    Counters, Installation, Node, addresses, cluster, cut_off_all, epoch, leader, propose_somewhere, running, set,
+    set_join_addresses, start_all, times, voters,
+};
 use common::ids::{Epoch, NodeId};
 use common::net::{Greeting, Listen, Network, reject_connections_until};
 use common::task;
@@ -107,9 +110,7 @@ async fn committed_commands_survive_a_restart_of_all_members() {
         nodes[at].group().propose(set("k")).await.unwrap();
     }
     let now = nodes[at].group().now();
-    for node in &mut nodes {
-        node.cut_off().await;
-    }
+    cut_off_all(&mut nodes).await;
     for node in nodes.iter_mut().rev() {
         // `found` is ignored on a restart.
         node.settings.found = true;
@@ -164,7 +165,7 @@ async fn an_emptied_disk_joins_as_a_new_member_and_ends_as_voter() {
     let old = nodes[lost].group().status().node_id;
     nodes[lost].cut_off().await;
     std::fs::remove_dir_all(nodes[lost].directory()).unwrap();
-    nodes[lost].settings.join = nodes.iter().map(|node| node.address.clone()).collect();
+    nodes[lost].settings.join = addresses(&nodes);
     nodes[lost].start().await;
     let new = nodes[lost].group().status().node_id;
     assert_ne!(old, new);
@@ -192,11 +193,7 @@ async fn founder_joins_an_existing_group_instead_of_founding() {
     let (first_id, second_id) = (nodes[0].group().status().cluster_id, second.group().status().cluster_id);
     assert_eq!(first_id, second_id, "the second founder joins the existing group");
     nodes.push(second);
-    eventually("both vote", async || {
-        let status = nodes[0].group().status();
-        status.members.iter().filter(|member| member.voter).count() == 2
-    })
-    .await;
+    eventually("both vote", async || voters(&nodes[0].group().status()).len() == 2).await;
     let groups = running(&nodes);
     assert_eq!(propose_somewhere(&groups, set("k")).await.times, 1);
 }
@@ -235,10 +232,8 @@ async fn founder_waits_only_for_seeds_that_may_have_a_group() {
 async fn a_founder_that_lost_its_disk_founds_nothing_while_the_others_are_away() {
     let (_installation, mut nodes) = cluster(3, |_| {}).await;
     let id = nodes[1].group().status().cluster_id;
-    let addresses: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
-    for node in &mut nodes {
-        node.cut_off().await;
-    }
+    let addresses = addresses(&nodes);
+    cut_off_all(&mut nodes).await;
     let (founder, others) = nodes.split_first_mut().unwrap();
     std::fs::remove_dir_all(founder.directory()).unwrap();
     founder.settings.join = addresses;
@@ -256,19 +251,15 @@ async fn a_founder_that_lost_its_disk_founds_nothing_while_the_others_are_away()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn duplicate_group_stops_when_it_finds_the_original() {
     let (_installation, mut nodes) = cluster(3, |_| {}).await;
-    let addresses: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
-    for node in &mut nodes {
-        node.cut_off().await;
-    }
+    let addresses = addresses(&nodes);
+    cut_off_all(&mut nodes).await;
     std::fs::remove_dir_all(nodes[0].directory()).unwrap();
     nodes[0].start().await;
     eventually("a second group is founded", async || nodes[0].group().status().members.len() == 1).await;
     nodes[0].stop().await;
     nodes[0].settings.join = addresses;
     nodes[0].start().await;
-    for node in &mut nodes[1..] {
-        node.start().await;
-    }
+    start_all(&mut nodes[1..]).await;
     eventually("the second group's founder fails", async || {
         let fatal = nodes[0].group().status().fatal;
         fatal.is_some_and(|reason| reason.contains("second group"))
@@ -313,16 +304,13 @@ async fn members_find_each_other_after_all_have_moved() {
         node.cut_off().await;
         node.move_elsewhere().await;
     }
-    let addresses: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
-    for node in &mut nodes {
-        node.settings.join = addresses.clone();
-        node.start().await;
-    }
+    set_join_addresses(&mut nodes);
+    start_all(&mut nodes).await;
     let groups = running(&nodes);
     assert_eq!(propose_somewhere(&groups, set("k")).await.times, 2);
     eventually("the new addresses are committed", async || {
         let status = nodes[0].group().status();
-        addresses.iter().all(|address| status.members.iter().any(|member| member.control == *address))
+        addresses(&nodes).iter().all(|address| status.members.iter().any(|member| member.control == *address))
     })
     .await;
 }

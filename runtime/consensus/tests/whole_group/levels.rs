@@ -5,8 +5,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::support::{Done, Installation, Node, Set, propose_somewhere, retry_read, run_for, set};
-use common::shutdown::Shutdown;
+use crate::support::{
+    Done, Installation, Node, RunningMember, Set, join_envelope, new_nodes, propose_somewhere, retry_read, run_for,
+    set, voters,
+};
 use dbfs_consensus::{CommandContext, Error, FeatureLevel, Group, GroupStatus, Machine, MemberOrder, level_of_tables};
 use dbfs_tests::eventually;
 use proto::error::RpcError;
@@ -110,58 +112,20 @@ impl Machine for FloorBuild {
     }
 }
 
-/// A running member.
-struct RunningMember<M: Machine> {
-    group: Group<M>,
-    shutdown: Shutdown,
-    server: tokio::task::JoinHandle<()>,
-}
-
-impl<M: Machine> RunningMember<M> {
-    async fn start(node: &mut Node, machine: M) -> Result<Self, Error> {
-        let (group, shutdown, server) = node.serve(machine).await?;
-        Ok(Self { group, shutdown, server })
-    }
-
-    async fn stop(self) {
-        self.group.shutdown().await;
-        self.shutdown.trigger();
-        self.server.await.unwrap();
-    }
-
-    fn status(&self) -> GroupStatus {
-        self.group.status()
-    }
-}
-
 /// Proposes to all members in turn until one accepts the command.
 async fn propose<M: Machine>(members: &[&RunningMember<M>], command: &M::Command) {
     let groups: Vec<_> = members.iter().map(|member| &member.group).collect();
     propose_somewhere(&groups, command.clone()).await;
 }
 
-/// Three nodes that are not started; the first is the founder.
 async fn nodes(installation: &Arc<Installation>) -> Vec<Node> {
-    let mut nodes = Vec::new();
-    for name in ["n1", "n2", "n3"] {
-        nodes.push(Node::new(installation, name).await);
-    }
-    let addresses: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
-    for (at, node) in nodes.iter_mut().enumerate() {
-        node.settings.found = at == 0;
-        node.vacate();
-        // The founder starts alone.
-        node.settings.join = if at == 0 { Vec::new() } else { addresses.clone() };
-    }
+    let mut nodes = new_nodes(installation, 3).await;
+    nodes.iter_mut().for_each(Node::vacate);
     nodes
 }
 
 async fn wait_until_all_vote<M: Machine>(group: &Group<M>) {
-    eventually("all members vote", async || {
-        let members = group.status().members;
-        members.iter().filter(|member| member.voter).count() == 3
-    })
-    .await;
+    eventually("all members vote", async || voters(&group.status()).len() == 3).await;
 }
 
 fn labels(tables: &Connection) -> rusqlite::Result<Vec<(String, String)>> {
@@ -182,9 +146,9 @@ async fn members_are_upgraded_one_by_one() {
     let [one, two, three] = nodes.as_mut_slice() else {
         panic!("three nodes");
     };
-    let founder = RunningMember::start(one, OldBuild).await.unwrap();
-    let second = RunningMember::start(two, OldBuild).await.unwrap();
-    let third = RunningMember::start(three, OldBuild).await.unwrap();
+    let founder = one.serve(OldBuild).await.unwrap();
+    let second = two.serve(OldBuild).await.unwrap();
+    let third = three.serve(OldBuild).await.unwrap();
     wait_until_all_vote(&founder.group).await;
     propose(&[&founder, &second, &third], &set("a")).await;
     third.stop().await;
@@ -193,8 +157,8 @@ async fn members_are_upgraded_one_by_one() {
 
     // Two of three members are upgraded, and one of them leads. The level must not rise: the third could not apply
     // new commands.
-    let founder = RunningMember::start(one, NewBuild::<false>).await.unwrap();
-    let second = RunningMember::start(two, NewBuild::<false>).await.unwrap();
+    let founder = one.serve(NewBuild::<false>).await.unwrap();
+    let second = two.serve(NewBuild::<false>).await.unwrap();
     propose(&[&founder, &second], &labelled("b", "")).await;
     eventually("an upgraded member leads the group of 3", async || {
         let leads = [&founder, &second].into_iter().any(|one| one.status().epoch.is_some());
@@ -206,7 +170,7 @@ async fn members_are_upgraded_one_by_one() {
     let leader = [&founder, &second].into_iter().find(|one| one.status().epoch.is_some());
     let refused = leader.unwrap().group.propose(labelled("c", "new")).await;
     assert!(matches!(refused, Err(Error::Level { .. })), "{refused:?}");
-    let third = RunningMember::start(three, OldBuild).await.unwrap();
+    let third = three.serve(OldBuild).await.unwrap();
     let applied = founder.status().applied;
     eventually("the old build follows", async || third.status().applied >= applied).await;
     assert_eq!((third.status().fatal, third.status().level), (None, FeatureLevel::FIRST));
@@ -215,7 +179,7 @@ async fn members_are_upgraded_one_by_one() {
 
     // Once the third member is upgraded, the level rises without an operator, and every member migrates at the same
     // log index.
-    let third = RunningMember::start(three, NewBuild::<false>).await.unwrap();
+    let third = three.serve(NewBuild::<false>).await.unwrap();
     let all = [&founder, &second, &third];
     eventually("all work at the second level", async || all.iter().all(|member| member.status().level == LABELS)).await;
     propose(&all, &labelled("c", "new")).await;
@@ -228,11 +192,11 @@ async fn members_are_upgraded_one_by_one() {
     third.stop().await;
 
     // A member cannot be downgraded, and an old build cannot join.
-    let refused = RunningMember::start(three, OldBuild).await.map(drop).unwrap_err();
+    let refused = three.serve(OldBuild).await.map(drop).unwrap_err();
     assert!(refused.to_string().contains("upgrade this member"), "{refused}");
     let mut late = Node::new(&installation, "n4").await;
     late.settings.join = vec![founder_address(&founder)];
-    let refused = RunningMember::start(&mut late, OldBuild).await.map(drop).unwrap_err();
+    let refused = late.serve(OldBuild).await.map(drop).unwrap_err();
     assert!(refused.to_string().contains("upgrade it first"), "{refused}");
     founder.stop().await;
     second.stop().await;
@@ -250,9 +214,9 @@ async fn old_member_stops_on_an_unknown_command() {
         panic!("three nodes");
     };
     one.settings.timings.propose_timeout = Duration::from_secs(3);
-    let founder = RunningMember::start(one, NewBuild::<true>).await.unwrap();
-    let second = RunningMember::start(two, OldBuild).await.unwrap();
-    let third = RunningMember::start(three, OldBuild).await.unwrap();
+    let founder = one.serve(NewBuild::<true>).await.unwrap();
+    let second = two.serve(OldBuild).await.unwrap();
+    let third = three.serve(OldBuild).await.unwrap();
     wait_until_all_vote(&founder.group).await;
     eventually("the founder leads", async || founder.status().epoch.is_some()).await;
     let proposed = founder.group.propose(labelled("x", "new")).await;
@@ -272,7 +236,7 @@ async fn stopped_group<M: Machine>(machine: fn() -> M, command: M::Command) -> [
     let mut nodes = nodes(&Installation::new()).await;
     let mut members = Vec::new();
     for node in &mut nodes {
-        members.push(RunningMember::start(node, machine()).await.unwrap());
+        members.push(node.serve(machine()).await.unwrap());
     }
     for member in &members {
         wait_until_all_vote(&member.group).await;
@@ -294,7 +258,7 @@ async fn no_query_sees_the_first_tables_of_a_founder_or_a_joiner() {
     let installation = Installation::new();
     let mut members = Vec::new();
     for node in &mut nodes(&installation).await {
-        let member = RunningMember::start(node, FloorBuild).await.unwrap();
+        let member = node.serve(FloorBuild).await.unwrap();
         eventually("the floor", async || {
             let outcome = member.group.read_lagging(labels).await;
             assert!(outcome.is_ok() || is_below_floor(&outcome), "{outcome:?}");
@@ -311,12 +275,12 @@ async fn no_query_sees_the_first_tables_of_a_founder_or_a_joiner() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn old_tables_serve_nothing_until_they_are_raised_past_a_silent_voter() {
     let [mut one, mut two, mut three] = stopped_group(|| OldBuild, set("a")).await;
-    let first = RunningMember::start(&mut one, FloorBuild).await.unwrap();
+    let first = one.serve(FloorBuild).await.unwrap();
     for query in [first.group.read_local(labels), first.group.scan_local(labels), first.group.read_lagging(labels)] {
         assert!(is_below_floor(&query.await));
     }
 
-    let second = RunningMember::start(&mut two, FloorBuild).await.unwrap();
+    let second = two.serve(FloorBuild).await.unwrap();
     let running = [&first, &second];
     let leading = eventually("an epoch", async || running.iter().position(|it| it.group.epoch().is_some())).await;
     let leader = running[leading];
@@ -329,14 +293,14 @@ async fn old_tables_serve_nothing_until_they_are_raised_past_a_silent_voter() {
     let refused = announce_old_build(&three, [&one, &two][leading], &leader.status()).await;
     assert_eq!(refused.code, "E_MEMBER_KEY", "the code at which old members stop");
     assert!(refused.message.contains("runs a release before 0.4.0 and must be upgraded"), "{refused}");
-    let third = RunningMember::start(&mut three, OldBuild).await.unwrap();
+    let third = three.serve(OldBuild).await.unwrap();
     eventually("the old program to stop", async || third.status().fatal.is_some_and(|it| it.contains("upgrade"))).await;
     third.stop().await;
     std::fs::remove_file(three.directory().join("log.db")).unwrap();
-    let refused = RunningMember::start(&mut three, OldBuild).await.map(drop).unwrap_err();
+    let refused = three.serve(OldBuild).await.map(drop).unwrap_err();
     assert!(refused.to_string().contains("must be upgraded: its group needs release 0.4.0"), "{refused}");
 
-    let third = RunningMember::start(&mut three, FloorBuild).await.unwrap();
+    let third = three.serve(FloorBuild).await.unwrap();
     eventually("the highest level", async || third.status().level == ABOVE_FLOOR).await;
     assert_eq!(retry_read(async || third.group.read(labels).await).await, expected);
     for member in [third, second, first] {
@@ -347,13 +311,8 @@ async fn old_tables_serve_nothing_until_they_are_raised_past_a_silent_voter() {
 /// Sends the announcement of the stopped member `old` to `leader`, whose status is `status`. Returns the refusal.
 async fn announce_old_build(old: &Node, leader: &Node, status: &GroupStatus) -> RpcError {
     let node = status.members.iter().find(|member| member.control == old.address).unwrap().node_id.get();
-    let envelope = pb::Envelope {
-        protocol_version: proto::PROTOCOL_VERSION,
-        group: old.settings.label.clone(),
-        cluster_id: status.cluster_id.bytes().to_vec().into(),
-        from_node: node,
-        ..pb::Envelope::default()
-    };
+    let envelope =
+        pb::Envelope { cluster_id: status.cluster_id.bytes().to_vec().into(), from_node: node, ..join_envelope() };
     let member = pb::Member {
         control_address: old.address.clone(),
         level: FeatureLevel::FIRST.get(),
@@ -367,8 +326,8 @@ async fn announce_old_build(old: &Node, leader: &Node, status: &GroupStatus) -> 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_below_the_floor_hands_over_to_the_previous_release() {
     let [mut one, mut two, _silent] = stopped_group(|| OldBuild, set("a")).await;
-    let previous = RunningMember::start(&mut one, NewBuild::<false>).await.unwrap();
-    let next = RunningMember::start(&mut two, FloorBuild).await.unwrap();
+    let previous = one.serve(NewBuild::<false>).await.unwrap();
+    let next = two.serve(FloorBuild).await.unwrap();
     let next_id = next.status().node_id;
     eventually("a transfer", async || previous.group.order_member(next_id, MemberOrder::Lead, false).await).await;
     eventually("the previous release to lead", async || previous.group.epoch().is_some()).await;
@@ -378,7 +337,7 @@ async fn leader_below_the_floor_hands_over_to_the_previous_release() {
     assert!(!next.group.sees_quorum());
 
     previous.stop().await;
-    let upgraded = RunningMember::start(&mut one, FloorBuild).await.unwrap();
+    let upgraded = one.serve(FloorBuild).await.unwrap();
     assert_eq!(eventually("the floor", async || next.group.read(labels).await).await.len(), 2);
     upgraded.stop().await;
     next.stop().await;
@@ -389,22 +348,22 @@ async fn new_program_below_the_floor_leaves_the_group_to_an_old_voter() {
     let [mut one, mut two, mut three] = stopped_group(|| OldBuild, set("a")).await;
     one.release = "0.3.0";
     two.release = "0.3.0";
-    let early = RunningMember::start(&mut three, FloorBuild).await.unwrap();
-    let first = RunningMember::start(&mut one, OldBuild).await.unwrap();
+    let early = three.serve(FloorBuild).await.unwrap();
+    let first = one.serve(OldBuild).await.unwrap();
     let reason = eventually("the new program to stop", async || early.status().fatal).await;
     assert!(reason.starts_with(&format!("the voter at {} runs release 0.3.0", one.address)), "{reason}");
     early.stop().await;
 
-    let second = RunningMember::start(&mut two, OldBuild).await.unwrap();
-    let refused = RunningMember::start(&mut three, FloorBuild).await.map(drop).unwrap_err();
+    let second = two.serve(OldBuild).await.unwrap();
+    let refused = three.serve(FloorBuild).await.map(drop).unwrap_err();
     assert!(matches!(refused, Error::OldVoter { .. }), "{refused}");
-    let third = RunningMember::start(&mut three, OldBuild).await.unwrap();
+    let third = three.serve(OldBuild).await.unwrap();
     propose(&[&first, &second, &third], &set("b")).await;
     third.stop().await;
 
     // A member without data joins, and so asks the leader.
     std::fs::remove_file(three.directory().join("log.db")).unwrap();
-    let refused = RunningMember::start(&mut three, FloorBuild).await.map(drop).unwrap_err();
+    let refused = three.serve(FloorBuild).await.map(drop).unwrap_err();
     assert!(matches!(refused, Error::OldVoter { .. }), "{refused}");
     second.stop().await;
     first.stop().await;
@@ -415,8 +374,8 @@ async fn old_voter_at_the_floor_is_recognized_by_its_release() {
     let [mut one, mut two, _stopped] = stopped_group(|| NewBuild::<false>, labelled("a", "")).await;
     for (release, is_refused) in [("0.3.0", true), ("0.4.0", false)] {
         one.release = release;
-        let voter = RunningMember::start(&mut one, NewBuild::<false>).await.unwrap();
-        match RunningMember::start(&mut two, FloorBuild).await {
+        let voter = one.serve(NewBuild::<false>).await.unwrap();
+        match two.serve(FloorBuild).await {
             Ok(member) => {
                 assert!(!is_refused, "{release}");
                 member.stop().await;

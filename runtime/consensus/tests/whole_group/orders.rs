@@ -1,8 +1,8 @@
 //! Tests administrators' orders: moving votes and leadership.
 
-use crate::support::{Node, cluster, leader};
+use crate::support::{Node, cluster, cut_off_all, leader, start_all, voters};
 use common::ids::NodeId;
-use dbfs_consensus::{GroupStatus, MemberOrder, VotePolicy};
+use dbfs_consensus::{MemberOrder, VotePolicy};
 use dbfs_tests::eventually;
 
 /// Sends an order to the current leader and retries until it is accepted, because a new member must catch up first.
@@ -15,10 +15,6 @@ async fn retry_order(nodes: &[Node], node: NodeId, order: MemberOrder, dry_run: 
         nodes[leader(nodes).await].group().order_member(node, order, dry_run).await
     })
     .await
-}
-
-pub(crate) fn voters(status: &GroupStatus) -> Vec<NodeId> {
-    status.members.iter().filter(|member| member.voter).map(|member| member.node_id).collect()
 }
 
 pub(crate) fn id(node: &Node) -> NodeId {
@@ -61,12 +57,8 @@ async fn votes_and_leadership_move_by_order() {
     })
     .await;
     // The policy survives a restart of all members.
-    for node in &mut nodes {
-        node.cut_off().await;
-    }
-    for node in &mut nodes {
-        node.start().await;
-    }
+    cut_off_all(&mut nodes).await;
+    start_all(&mut nodes).await;
     let at = leader(&nodes).await;
     let now = nodes[at].group().status();
     assert_eq!(now.member(learner).unwrap().vote_policy, VotePolicy::Excluded);

@@ -7,10 +7,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    Installation, Node, Set, cluster, copy_directory, leader, propose_somewhere, running, set, times,
+    Installation, Node, Set, addresses, cluster, copy_directory, join_envelope, join_request, leader,
+    propose_somewhere, running, set, set_join_addresses, start_all, times, voters,
 };
 use common::task;
-use common::tls::{ALPN_CONTROL, Authority, Identity, Role};
+use common::tls::{Authority, Identity, Role};
 use dbfs_consensus::{Error, Settings};
 use dbfs_tests::eventually;
 use dbfs_tests::partition::Cuts;
@@ -197,9 +198,7 @@ async fn acknowledged_commands_survive_a_group_power_cut_after_a_purge() {
         node.settings.directory = image;
     }
     assert!(old > 0, "every log was purged again before the power was cut");
-    for node in &mut nodes {
-        node.start().await;
-    }
+    start_all(&mut nodes).await;
     leader(&nodes).await;
     let must: Vec<u64> = acknowledged.iter().map(|count| count.load(Ordering::SeqCst)).collect();
     for node in &nodes {
@@ -222,17 +221,13 @@ async fn new_group_recovers_voter_keys_from_its_logs_after_a_power_cut() {
     for name in ["n1", "n2", "n3"] {
         let mut node = Node::new(&installation, name).await;
         node.settings.found = nodes.is_empty();
-        node.settings.join = nodes.iter().map(|node| node.address.clone()).collect();
+        node.settings.join = addresses(&nodes);
         node.start().await;
         // Nothing that is applied later reaches the disk.
         copy_store(&node.directory(), &installation.root.path().join(format!("image-{name}")), "state-1.db");
         nodes.push(node);
     }
-    eventually("all vote", async || {
-        let voters = |node: &Node| node.group().status().members.iter().filter(|member| member.voter).count();
-        nodes.iter().all(|node| voters(node) == 3)
-    })
-    .await;
+    eventually("all vote", async || nodes.iter().all(|node| voters(&node.group().status()).len() == 3)).await;
     for node in &mut nodes {
         let (from, image) = (node.directory(), installation.root.path().join(format!("image-{}", node.name)));
         copy_store(&from, &image, "log.db");
@@ -242,11 +237,8 @@ async fn new_group_recovers_voter_keys_from_its_logs_after_a_power_cut() {
         node.settings.directory = image;
     }
     futures::future::join_all(nodes.iter_mut().map(Node::cut_off)).await;
-    let addresses: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
-    for node in &mut nodes {
-        node.settings.join = addresses.clone();
-        node.start().await;
-    }
+    set_join_addresses(&mut nodes);
+    start_all(&mut nodes).await;
     propose_somewhere(&running(&nodes), set("k")).await;
 }
 
@@ -263,7 +255,7 @@ async fn members_stay_consistent_when_the_leader_is_partitioned() {
     })
     .await;
     let at = leader(&nodes).await;
-    let addresses: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
+    let addresses = addresses(&nodes);
     nodes[at].group().propose(set("k")).await.unwrap();
     let old = nodes[at].group().status().epoch.unwrap();
     cuts.isolate(&addresses[at], addresses.iter().filter(|address| **address != addresses[at]));
@@ -295,30 +287,9 @@ async fn members_stay_consistent_when_the_leader_is_partitioned() {
 async fn a_join_whose_answer_was_lost_makes_no_second_member() {
     let (_installation, nodes) = cluster(3, |_| {}).await;
     let at = leader(&nodes).await;
-    let settings = &nodes[at].settings;
-    let channel = proto::control::connect(
-        &settings.network,
-        &nodes[at].address,
-        &settings.role,
-        Arc::new(settings.identity.client_config(ALPN_CONTROL).unwrap()),
-    );
-    let mut client = RaftClient::new(channel.unwrap());
-    let envelope = pb::Envelope {
-        protocol_version: proto::PROTOCOL_VERSION,
-        group: "names".to_owned(),
-        ..pb::Envelope::default()
-    };
-    let join = pb::JoinRequest {
-        envelope: Some(envelope.clone()),
-        nonce: vec![7; 16].into(),
-        unencrypted: true,
-        member: Some(pb::Member {
-            control_address: "127.0.0.1:1".to_owned(),
-            level: 1,
-            public_keys: vec![settings.identity.public_key().bytes().to_vec().into()],
-            ..pb::Member::default()
-        }),
-    };
+    let identity = &nodes[at].settings.identity;
+    let mut client = nodes[at].caller(identity);
+    let join = join_request(identity, 7);
     let first = client.join(join.clone()).await.unwrap().into_inner();
     let second = client.join(join.clone()).await.unwrap().into_inner();
     assert_eq!(first.node, second.node);
@@ -327,7 +298,7 @@ async fn a_join_whose_answer_was_lost_makes_no_second_member() {
     other.nonce = vec![8; 16].into();
     assert_ne!(client.join(other).await.unwrap().into_inner().node, first.node);
     let mut foreign = join;
-    foreign.envelope = Some(pb::Envelope { group: "cluster".to_owned(), ..envelope });
+    foreign.envelope = Some(pb::Envelope { group: "cluster".to_owned(), ..join_envelope() });
     let refused = client.join(foreign).await.unwrap_err();
     assert_eq!(refused.code(), tonic::Code::FailedPrecondition);
     assert_eq!(running(&nodes).len(), 3);
@@ -490,17 +461,8 @@ async fn send_all_requests(
     outcomes.into_iter().map(code).collect()
 }
 
-/// The envelope that a member of the same group would send to `node`.
 fn envelope_to(node: &Node) -> pb::Envelope {
-    let status = node.group().status();
-    pb::Envelope {
-        protocol_version: proto::PROTOCOL_VERSION,
-        group: "names".to_owned(),
-        cluster_id: status.cluster_id.bytes().to_vec().into(),
-        to_node: status.node_id.get(),
-        from_node: status.node_id.get(),
-        timeline: 0,
-    }
+    node.envelope(node.group().status().node_id.get())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

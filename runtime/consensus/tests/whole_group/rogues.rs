@@ -4,7 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::support::{Node, cluster, leader, propose_somewhere, running, set};
+use crate::support::{
+    Node, addresses, cluster, cut_off_all, join_request, leader, propose_somewhere, running, set, start_all,
+};
 use common::tls::Identity;
 use dbfs_tests::eventually;
 use prost::Message;
@@ -23,18 +25,6 @@ struct Claim {
     last: pb::LogId,
 }
 
-fn envelope(to: &Node, from: u64) -> Option<pb::Envelope> {
-    let status = to.group().status();
-    Some(pb::Envelope {
-        protocol_version: proto::PROTOCOL_VERSION,
-        group: "names".to_owned(),
-        cluster_id: status.cluster_id.bytes().to_vec().into(),
-        to_node: status.node_id.get(),
-        from_node: from,
-        timeline: 0,
-    })
-}
-
 async fn send_append(to: &Node, identity: &Identity, append: pb::AppendRequest) -> Result<(), Status> {
     let replies = to.caller(identity).append(futures::stream::iter([append])).await?;
     replies.into_inner().message().await.map(drop)
@@ -44,7 +34,7 @@ async fn send_append(to: &Node, identity: &Identity, append: pb::AppendRequest) 
 async fn send_all_messages(to: &Node, identity: &Identity, claim: Claim) -> Vec<Option<Status>> {
     let mut client = to.caller(identity);
     let status = to.group().status();
-    let envelope = envelope(to, claim.from);
+    let envelope = Some(to.envelope(claim.from));
     let (term, node) = (claim.term, claim.node);
     let (stands, leads) = (pb::Vote { term, node, committed: false }, pb::Vote { term, node, committed: true });
     let last = Some(claim.last);
@@ -91,20 +81,12 @@ async fn send_all_messages(to: &Node, identity: &Identity, claim: Claim) -> Vec<
 
 /// Announces member `from` at another address.
 async fn announce(to: &Node, identity: &Identity, from: u64) -> Result<(), Status> {
-    let status = to.group().status();
     let member = pb::Member {
         control_address: "127.0.0.1:1".to_owned(),
         public_keys: vec![identity.public_key().bytes().to_vec().into()],
         ..pb::Member::default()
     };
-    let envelope = pb::Envelope {
-        protocol_version: proto::PROTOCOL_VERSION,
-        group: "names".to_owned(),
-        cluster_id: status.cluster_id.bytes().to_vec().into(),
-        to_node: 0,
-        from_node: from,
-        timeline: 0,
-    };
+    let envelope = pb::Envelope { to_node: 0, ..to.envelope(from) };
     let request = pb::AnnounceRequest {
         envelope: Some(envelope),
         member: Some(member),
@@ -163,12 +145,8 @@ async fn rogue_peer_with_a_valid_certificate_cannot_stop_the_group() {
         assert_eq!(RpcError::from(refused).code, "E_MEMBER_KEY");
     }
     // Restart all members to verify that none of the messages was persisted.
-    for node in &mut nodes {
-        node.cut_off().await;
-    }
-    for node in &mut nodes {
-        node.start().await;
-    }
+    cut_off_all(&mut nodes).await;
+    start_all(&mut nodes).await;
     assert!(propose_somewhere(&running(&nodes), set("k")).await.times > 1);
     let after = nodes[leader(&nodes).await].group().status();
     assert!(after.term < before.term + 100, "{} after {}", after.term, before.term);
@@ -214,7 +192,8 @@ async fn rogue_voter_cannot_stop_a_member_or_advance_its_time() {
         let unknown = pb::Entry { log_id: Some(pb::LogId::default()), payload: vec![1].into() };
         for entries in [vec![unknown], Vec::new()] {
             let vote = Some(pb::Vote { term, node: id(rogue), committed: true });
-            let (envelope, cluster_time) = (envelope(to, id(rogue)), u64::MAX);
+            let envelope = Some(to.envelope(id(rogue)));
+            let cluster_time = u64::MAX;
             let append = pb::AppendRequest { envelope, vote, entries, cluster_time, ..pb::AppendRequest::default() };
             let _ = send_append(to, &rogue.settings.identity, append).await;
         }
@@ -228,22 +207,7 @@ async fn rogue_voter_cannot_stop_a_member_or_advance_its_time() {
 async fn joins_per_certificate_are_limited() {
     let (installation, nodes) = cluster(1, |_| {}).await;
     let join = async |identity: &Identity, nonce: u8| {
-        let request = pb::JoinRequest {
-            envelope: Some(pb::Envelope {
-                protocol_version: proto::PROTOCOL_VERSION,
-                group: "names".to_owned(),
-                ..pb::Envelope::default()
-            }),
-            nonce: vec![nonce; 16].into(),
-            unencrypted: true,
-            member: Some(pb::Member {
-                control_address: "127.0.0.1:1".to_owned(),
-                level: 1,
-                public_keys: vec![identity.public_key().bytes().to_vec().into()],
-                ..pb::Member::default()
-            }),
-        };
-        let joined = nodes[0].caller(identity).join(request).await;
+        let joined = nodes[0].caller(identity).join(join_request(identity, nonce)).await;
         joined.map(|reply| reply.into_inner().node).map_err(|status| RpcError::from(status).message)
     };
     let (rogue, honest) = (installation.identity("rogue"), installation.identity("honest"));
@@ -286,7 +250,7 @@ async fn a_member_that_was_away_follows_leaders_that_it_does_not_know() {
         }
     }
     propose_somewhere(&running(&later), set("k")).await;
-    away.settings.join = later.iter().map(|node| node.address.clone()).collect();
+    away.settings.join = addresses(&later);
     away.start().await;
     let applied = later[leader(&later).await].group().status().applied;
     eventually("the member catches up", async || away.group().status().applied >= applied).await;

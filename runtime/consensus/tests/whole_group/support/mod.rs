@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use common::ids::Epoch;
+use common::ids::{Epoch, NodeId};
 use common::net::{Listen, Network};
 use common::random::Random;
 use common::shutdown::Shutdown;
@@ -16,6 +16,7 @@ use dbfs_consensus::{
     CommandContext, Error, FeatureLevel, Group, GroupStatus, Limits, Machine, MemberRecord, Settings, SpaceUse, Timings,
 };
 use dbfs_tests::{eventually, own_ports, transient};
+use proto::raft::v1 as pb;
 use proto::raft::v1::raft_client::RaftClient;
 use proto::server::v1::server_server::{Server, ServerServer};
 use proto::server::v1::{InspectReply, InspectRequest};
@@ -143,7 +144,7 @@ pub struct Node {
     /// The release that the process reports from its next start on.
     pub release: &'static str,
     listener: Option<Box<dyn Listen>>,
-    running: Option<RunningMember>,
+    running: Option<RunningMember<Counters>>,
 }
 
 /// Answers `Inspect`, as a server's process does.
@@ -170,10 +171,24 @@ async fn listen() -> Box<dyn Listen> {
     Network::tcp(None).bind(&address).await.unwrap()
 }
 
-struct RunningMember {
-    group: Group<Counters>,
+/// A member that runs the state machine `M`, and its server.
+pub struct RunningMember<M: Machine> {
+    pub group: Group<M>,
     shutdown: Shutdown,
     server: tokio::task::JoinHandle<()>,
+}
+
+impl<M: Machine> RunningMember<M> {
+    /// Shuts the member down in order, so that a leader hands over.
+    pub async fn stop(self) {
+        self.group.shutdown().await;
+        self.shutdown.trigger();
+        self.server.await.unwrap();
+    }
+
+    pub fn status(&self) -> GroupStatus {
+        self.group.status()
+    }
 }
 
 impl Node {
@@ -222,8 +237,7 @@ impl Node {
     }
 
     pub async fn try_start(&mut self) -> Result<(), Error> {
-        let (group, shutdown, server) = self.serve(self.machine.clone()).await?;
-        self.running = Some(RunningMember { group, shutdown, server });
+        self.running = Some(self.serve(self.machine.clone()).await?);
         Ok(())
     }
 
@@ -234,10 +248,7 @@ impl Node {
     }
 
     /// Starts a member with `machine`. The caller must shut it down.
-    pub async fn serve<M: Machine>(
-        &mut self,
-        machine: M,
-    ) -> Result<(Group<M>, Shutdown, tokio::task::JoinHandle<()>), Error> {
+    pub async fn serve<M: Machine>(&mut self, machine: M) -> Result<RunningMember<M>, Error> {
         let shutdown = Shutdown::new();
         self.settings.shutdown = shutdown.clone();
         if self.listener.is_none() {
@@ -257,7 +268,7 @@ impl Node {
             limits,
         );
         let server = task::spawn(async move { serving.await.unwrap() });
-        Ok((group, shutdown, server))
+        Ok(RunningMember { group, shutdown, server })
     }
 
     pub async fn start(&mut self) {
@@ -267,9 +278,7 @@ impl Node {
     /// Shuts the member down. A leader transfers its leadership first.
     pub async fn stop(&mut self) {
         if let Some(running) = self.running.take() {
-            running.group.shutdown().await;
-            running.shutdown.trigger();
-            running.server.await.unwrap();
+            running.stop().await;
         }
     }
 
@@ -297,29 +306,73 @@ impl Node {
     pub fn is_running(&self) -> bool {
         self.running.is_some()
     }
+
+    /// The envelope of a request to this running member from the member `from`.
+    pub fn envelope(&self, from: u64) -> pb::Envelope {
+        let status = self.group().status();
+        pb::Envelope {
+            cluster_id: status.cluster_id.bytes().to_vec().into(),
+            to_node: status.node_id.get(),
+            from_node: from,
+            ..join_envelope()
+        }
+    }
+}
+
+/// Configures `count` members without starting them. The first founds the group alone, and the others join it.
+pub async fn new_nodes(installation: &Arc<Installation>, count: usize) -> Vec<Node> {
+    let mut nodes = Vec::new();
+    for number in 1..=count {
+        nodes.push(Node::new(installation, &format!("n{number}")).await);
+    }
+    set_join_addresses(&mut nodes);
+    nodes[0].settings.found = true;
+    nodes[0].settings.join.clear();
+    nodes
+}
+
+pub fn addresses(nodes: &[Node]) -> Vec<String> {
+    nodes.iter().map(|node| node.address.clone()).collect()
+}
+
+/// Gives every member the addresses of all members.
+pub fn set_join_addresses(nodes: &mut [Node]) {
+    let addresses = addresses(nodes);
+    for node in nodes {
+        node.settings.join = addresses.clone();
+    }
+}
+
+/// Calls [`Node::cut_off`] on one member after the other.
+pub async fn cut_off_all(nodes: &mut [Node]) {
+    for node in nodes {
+        node.cut_off().await;
+    }
+}
+
+/// Starts one member after the other.
+pub async fn start_all(nodes: &mut [Node]) {
+    for node in nodes {
+        node.start().await;
+    }
+}
+
+pub fn voters(status: &GroupStatus) -> Vec<NodeId> {
+    status.members.iter().filter(|member| member.voter).map(|member| member.node_id).collect()
 }
 
 /// Starts a group of `count` members and waits until all have joined and up to three are voters.
 pub async fn cluster(count: usize, tune: impl Fn(&mut Settings)) -> (Arc<Installation>, Vec<Node>) {
     let installation = Installation::new();
-    let mut nodes = Vec::new();
-    for number in 1..=count {
-        nodes.push(Node::new(&installation, &format!("n{number}")).await);
-    }
-    let addresses: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
-    for (at, node) in nodes.iter_mut().enumerate() {
-        node.settings.found = at == 0;
-        node.settings.join = match at {
-            0 => Vec::new(),
-            _ => addresses.clone(),
-        };
+    let mut nodes = new_nodes(&installation, count).await;
+    for node in &mut nodes {
         tune(&mut node.settings);
         node.start().await;
     }
-    let voters = count.min(3);
+
     eventually("all members to join and the voters to be promoted", async || {
         let status = nodes[0].group().status();
-        status.members.iter().filter(|member| member.voter).count() == voters && status.members.len() == count
+        voters(&status).len() == count.min(3) && status.members.len() == count
     })
     .await;
     eventually("the first era", async || nodes.iter().all(|node| node.group().mark().is_some())).await;
@@ -396,4 +449,21 @@ pub fn copy_directory(from: &Path, to: &Path) {
         // A file may be removed during the copy, as at a power cut.
         let _ = std::fs::copy(entry.path(), to.join(entry.file_name()));
     }
+}
+
+/// The envelope of a process that is not a member yet.
+pub fn join_envelope() -> pb::Envelope {
+    pb::Envelope { protocol_version: proto::PROTOCOL_VERSION, group: "names".to_owned(), ..pb::Envelope::default() }
+}
+
+/// A request to join with the key of `identity`, from an address at which nothing listens.
+pub fn join_request(identity: &Identity, nonce: u8) -> pb::JoinRequest {
+    let member = pb::Member {
+        control_address: "127.0.0.1:1".to_owned(),
+        level: 1,
+        public_keys: vec![identity.public_key().bytes().to_vec().into()],
+        ..pb::Member::default()
+    };
+    let nonce = vec![nonce; 16].into();
+    pb::JoinRequest { envelope: Some(join_envelope()), nonce, unencrypted: true, member: Some(member) }
 }
