@@ -6,7 +6,7 @@ use dbfs_tests::simulated_disk::Faults;
 
 use super::super::Store;
 use super::super::compaction::Compactor;
-use super::lab::{Lab, assert_stored, read, replica, write};
+use super::lab::{Lab, assert_each_stored, assert_stored, read, replica, write, write_each};
 
 const LENGTH: usize = 200_000;
 
@@ -60,9 +60,7 @@ async fn open_segments_without_live_records_are_deleted() {
 #[tokio::test]
 async fn a_segment_is_copied_without_its_dropped_records() {
     let (lab, store) = open().await;
-    for sequence in 0..12 {
-        write(&store, sequence, LENGTH).await.unwrap();
-    }
+    write_each(&store, 0..12, LENGTH).await;
     let available = async || lab.disk().disk().space().await.unwrap().available.get();
     for (dropped, left) in [(vec![0, 2, 3, 5, 6, 8, 9, 11], vec![1, 4, 7, 10]), (vec![4], vec![1, 7, 10])] {
         drop_records(&store, dropped.iter().copied()).await;
@@ -70,18 +68,14 @@ async fn a_segment_is_copied_without_its_dropped_records() {
         compact(&store).await;
         assert!(available().await >= before + (dropped.len() * LENGTH) as u64);
         assert_eq!(store.usage()[0].records, left.len() as u64);
-        for sequence in left {
-            assert_stored(&store, sequence, LENGTH).await;
-        }
+        assert_each_stored(&store, left, LENGTH).await;
     }
 }
 
 #[tokio::test]
 async fn dropped_bytes_count_as_being_reclaimed_until_they_are_compacted() {
     let (lab, store) = open().await;
-    for sequence in 0..12 {
-        write(&store, sequence, LENGTH).await.unwrap();
-    }
+    write_each(&store, 0..12, LENGTH).await;
     drop_records(&store, 0..1).await;
     assert_eq!(store.reclaiming_bytes(), 0, "the open segment is not compacted for so few bytes");
     drop_records(&store, 1..8).await;
@@ -99,9 +93,7 @@ async fn dropped_bytes_count_as_being_reclaimed_until_they_are_compacted() {
 async fn a_power_cut_during_compaction_loses_and_revives_nothing() {
     for step in 1.. {
         let (lab, store) = open().await;
-        for sequence in 0..8 {
-            write(&store, sequence, LENGTH).await.unwrap();
-        }
+        write_each(&store, 0..8, LENGTH).await;
         store.checkpoint().await.unwrap();
         drop_records(&store, 1..7).await;
         lab.disk().set_faults(Faults { power_cut_at: Some(lab.disk().steps() + step), ..no_holes() });

@@ -12,8 +12,8 @@ use super::super::error::Error;
 use super::super::record::RecordMeta;
 use super::super::writer::Begun;
 use super::lab::{
-    IDENTITY, Lab, append_all, assert_stored, attempt, begin, checksums, copy, digest, meta, payload, read, read_range,
-    replica, write, write_copy,
+    IDENTITY, Lab, append_all, assert_stored, attempt, begin, checksums, copy, digest, meta, open_simulated, payload,
+    read, read_range, replica, write, write_copy, write_each,
 };
 
 const LENGTHS: [usize; 12] =
@@ -310,8 +310,7 @@ async fn generations_of_an_attempt_live_side_by_side() {
 
 #[tokio::test]
 async fn copy_planned_for_a_disk_never_falls_back_to_another() {
-    let lab = Lab::simulated(3, 3);
-    let (store, _) = lab.open().await;
+    let (lab, store) = open_simulated(3, 3).await;
     let disks: Vec<_> = store.usage().iter().map(|usage| usage.disk).collect();
     let mut sequence = 0;
     for _ in 0..3 {
@@ -431,9 +430,7 @@ async fn writers_are_limited_and_never_wait_for_each_other() {
         write(&store, 200, 100).await.unwrap();
         drop(writers);
         wait_until_abandoned(&store, 0).await;
-        for sequence in 300..340 {
-            write(&store, sequence, 100_000).await.unwrap();
-        }
+        write_each(&store, 300..340, 100_000).await;
     })
     .await;
 }

@@ -10,13 +10,12 @@ use super::super::Store;
 use super::super::index::{DiskNumber, Entry, Segment, SegmentId, State};
 use super::super::record::Layout;
 use super::super::schema::Extent;
-use super::lab::{Lab, payload, read_range, replica, write};
+use super::lab::{open_simulated, payload, read_range, replica, write};
 
 const RECORDS: u64 = 50_000;
 
 async fn with_many_records() -> Store {
-    let lab = Lab::simulated(1, 1);
-    let (store, _) = lab.open().await;
+    let (_lab, store) = open_simulated(1, 1).await;
     store.0.index.write(|content| {
         let segment = Segment { seed: 1, end: 4096, sealed: true, records: 0, bytes: 0 };
         content.disk(DiskNumber(0)).segments.insert(SegmentId(9), segment);
@@ -40,8 +39,7 @@ async fn with_many_records() -> Store {
 
 #[tokio::test]
 async fn first_read_of_a_record_of_one_part_is_one_disk_read() {
-    let lab = Lab::simulated(1, 1);
-    let (store, _) = lab.open().await;
+    let (lab, store) = open_simulated(1, 1).await;
     for (sequence, length) in (0..).zip([1, 3000, 4096, 65_536, 100_001, 256 << 10, 1 << 20]) {
         write(&store, sequence, length).await.unwrap();
         let before = lab.disk().calls();

@@ -21,7 +21,10 @@ use proptest::test_runner::TestCaseError;
 
 use super::super::Store;
 use super::super::error::Error;
-use super::lab::{Lab, SPARSE, append_all, attempt, begin, copy, payload, read, replica, write, write_copy};
+use super::lab::{
+    Lab, SPARSE, append_all, assert_each_stored, attempt, begin, copy, payload, read, replica, write, write_copy,
+    write_each,
+};
 
 #[derive(Clone, Debug)]
 pub(super) enum Step {
@@ -357,9 +360,7 @@ fn dropped_records_stay_dropped_after_checkpoints_are_lost() {
         let lab = Lab::simulated(seed, 1);
         in_runtime(async {
             let store = lab.open().await.0;
-            for sequence in 0..6 {
-                write(&store, sequence, 300).await.unwrap();
-            }
+            write_each(&store, 0..6, 300).await;
             let dropped: Vec<_> = (0..4).map(replica).collect();
             store.drop_replicas(Epoch::new(1), &dropped).await.unwrap();
             // Write these records to another segment, so that their syncs do not persist the holes.
@@ -368,11 +369,7 @@ fn dropped_records_stay_dropped_after_checkpoints_are_lost() {
                 store.checkpoint().await.unwrap();
             }
             lab.disk().restart();
-            for name in lab.disk().names() {
-                if name.starts_with("checkpoint-") {
-                    lab.disk().lose(&name);
-                }
-            }
+            lab.lose_checkpoints();
             let store = lab.open().await.0;
             for sequence in 0..4 {
                 assert!(read(&store, sequence).await.is_err(), "seed {seed}: {sequence} came back");
@@ -390,9 +387,7 @@ fn records_added_during_a_checkpoint_are_kept() {
         let lab = Lab::simulated(seed, 1);
         in_runtime(async {
             let store = lab.open().await.0;
-            for sequence in 0..24 {
-                write(&store, sequence, 300).await.unwrap();
-            }
+            write_each(&store, 0..24, 300).await;
             let later = [(100, 700), (101, 70_000), (102, 20), (103, 90_000), (104, 5)];
             let writes = async {
                 for (sequence, length) in later {
@@ -411,9 +406,7 @@ fn records_added_during_a_checkpoint_are_kept() {
             for sequence in [20, 3, 100] {
                 assert!(read(&store, sequence).await.is_err(), "seed {seed}: {sequence} came back");
             }
-            for sequence in [0, 4, 19, 23] {
-                super::lab::assert_stored(&store, sequence, 300).await;
-            }
+            assert_each_stored(&store, [0, 4, 19, 23], 300).await;
             for (sequence, length) in later.into_iter().skip(1) {
                 super::lab::assert_stored(&store, sequence, length).await;
             }

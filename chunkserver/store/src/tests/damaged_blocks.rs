@@ -6,27 +6,13 @@ use dbfs_tests::simulated_disk::Faults;
 use super::super::Store;
 use super::super::error::Error;
 use super::super::schema::{BLOCK, PAGE};
-use super::damage::{records_in, segments, suspects};
-use super::lab::{Lab, attempt, copy, payload, read_range, replica, write, write_copy};
+use super::damage::{flip, place, suspects};
+use super::lab::{Lab, attempt, copy, open_simulated, payload, read_range, replica, write, write_copy};
 
 const BLOCKS: u64 = 20;
 const LENGTH: u64 = BLOCKS * BLOCK;
 /// The offset of the block checksums in a record of [`LENGTH`] bytes.
 const CHECKSUMS_AT: u64 = PAGE + LENGTH + 112;
-
-/// Returns the file and the offset of the `nth` record of the disk.
-fn place(lab: &Lab, nth: usize) -> (String, u64) {
-    let of_segment = |name: String| {
-        let starts = records_in(&lab.disk().content(&name).unwrap());
-        starts.into_iter().map(move |start| (name.clone(), start))
-    };
-    segments(lab).into_iter().flat_map(of_segment).nth(nth).unwrap()
-}
-
-fn flip(lab: &Lab, nth: usize, offset: u64) {
-    let (name, start) = place(lab, nth);
-    assert!(lab.disk().flip(&name, start + offset, 1));
-}
 
 /// Reads attempt 0 to its end, continuing after each damaged block. Returns the damaged blocks.
 async fn unreadable_blocks(store: &Store) -> Vec<u64> {
@@ -62,8 +48,7 @@ async fn a_suspect_record_serves_its_intact_blocks_also_after_a_restart() {
         (&[CHECKSUMS_AT + 7 * 8], &[7]),
     ];
     for (offsets, lost) in cases {
-        let lab = Lab::simulated(21, 1);
-        let (store, _) = lab.open().await;
+        let (lab, store) = open_simulated(21, 1).await;
         write(&store, 0, LENGTH as usize).await.unwrap();
         store.checkpoint().await.unwrap();
         offsets.iter().for_each(|offset| flip(&lab, 0, *offset));
@@ -77,8 +62,7 @@ async fn a_suspect_record_serves_its_intact_blocks_also_after_a_restart() {
 
 #[tokio::test]
 async fn an_unreadable_sector_costs_one_block() {
-    let lab = Lab::simulated(22, 1);
-    let (store, _) = lab.open().await;
+    let (lab, store) = open_simulated(22, 1).await;
     write(&store, 0, LENGTH as usize).await.unwrap();
     let (name, start) = place(&lab, 0);
     lab.disk().set_faults(Faults { unreadable: vec![(name, start + PAGE + 5 * BLOCK)], ..Faults::default() });
@@ -88,8 +72,7 @@ async fn an_unreadable_sector_costs_one_block() {
 
 #[tokio::test]
 async fn damaged_generations_on_one_node_are_combined() {
-    let lab = Lab::simulated(23, 1);
-    let (store, _) = lab.open().await;
+    let (lab, store) = open_simulated(23, 1).await;
     write(&store, 0, LENGTH as usize).await.unwrap();
     write_copy(&store, copy(0, 2), LENGTH as usize).await.unwrap();
     for (nth, block) in [(1, 2), (0, 9), (1, 17)] {
@@ -104,8 +87,7 @@ async fn damaged_generations_on_one_node_are_combined() {
 /// The last record of a segment is kept, although no checkpoint or later header proves that it was durable.
 #[tokio::test]
 async fn a_changed_byte_in_the_last_record_is_not_mistaken_for_a_torn_write() {
-    let lab = Lab::simulated(24, 1);
-    let (store, _) = lab.open().await;
+    let (lab, store) = open_simulated(24, 1).await;
     write(&store, 0, LENGTH as usize).await.unwrap();
     flip(&lab, 0, PAGE + 6 * BLOCK);
     let (store, reports) = lab.after_kill().await;

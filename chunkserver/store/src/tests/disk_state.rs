@@ -9,7 +9,7 @@ use common::time::Clock;
 use dbfs_tests::simulated_disk::{Call, Faults, SimulatedDisk};
 
 use super::super::Store;
-use super::lab::{Lab, assert_stored, attempt, read, replica, write};
+use super::lab::{assert_stored, attempt, open_simulated, read, replica, write, write_each};
 
 fn reason(store: &Store) -> Option<String> {
     store.usage()[0].refuses_because.clone()
@@ -17,8 +17,7 @@ fn reason(store: &Store) -> Option<String> {
 
 #[tokio::test]
 async fn descriptor_exhaustion_refuses_writes_with_a_reason_and_recovers() {
-    let lab = Lab::simulated(41, 1);
-    let (store, _) = lab.open().await;
+    let (lab, store) = open_simulated(41, 1).await;
     write(&store, 0, 100_000).await.unwrap();
     write(&store, 1, 700).await.unwrap();
     lab.disk().set_faults(Faults { no_descriptors: true, ..Faults::default() });
@@ -53,8 +52,7 @@ async fn descriptor_exhaustion_refuses_writes_with_a_reason_and_recovers() {
 #[tokio::test]
 async fn disk_recovers_from_write_errors_but_not_from_a_failed_fsync() {
     for (call, comes_back) in [(Call::Write, true), (Call::Allocate, true), (Call::Sync, false)] {
-        let lab = Lab::simulated(42, 1);
-        let (store, _) = lab.open().await;
+        let (lab, store) = open_simulated(42, 1).await;
         write(&store, 0, 100_000).await.unwrap();
         let before = lab.disk().calls();
         write(&store, 1, 100_000).await.unwrap();
@@ -84,8 +82,7 @@ async fn only_media_errors_make_a_record_suspect() {
         for length in [700, 200_000] {
             for from in 1..8 {
                 for count in 1..4 {
-                    let lab = Lab::simulated(43, 1);
-                    let (store, _) = lab.open().await;
+                    let (lab, store) = open_simulated(43, 1).await;
                     write(&store, 0, length).await.unwrap();
                     let first = lab.disk().calls() + from;
                     lab.disk()
@@ -106,11 +103,8 @@ async fn only_media_errors_make_a_record_suspect() {
 
 #[tokio::test]
 async fn failing_disk_does_not_block_drops_on_other_disks() {
-    let lab = Lab::simulated(44, 2);
-    let (store, _) = lab.open().await;
-    for sequence in 0..12 {
-        write(&store, sequence, 100_000).await.unwrap();
-    }
+    let (lab, store) = open_simulated(44, 2).await;
+    write_each(&store, 0..12, 100_000).await;
     let ids: Vec<_> = store.usage().iter().map(|disk| disk.disk).collect();
     let on = |disk| -> Vec<_> {
         let items = store.inventory(Some(disk), None, 100);
@@ -136,8 +130,7 @@ async fn failing_disk_does_not_block_drops_on_other_disks() {
 
 #[tokio::test]
 async fn draining_disk_accepts_no_new_records() {
-    let lab = Lab::simulated(45, 2);
-    let (store, _) = lab.open().await;
+    let (_lab, store) = open_simulated(45, 2).await;
     let ids: Vec<_> = store.usage().iter().map(|disk| disk.disk).collect();
     store.set_draining(vec![ids[0]]);
     for sequence in 0..8 {
@@ -159,11 +152,8 @@ async fn draining_disk_accepts_no_new_records() {
 /// "not found".
 #[tokio::test]
 async fn record_is_not_reported_absent_while_a_disk_is_unrecovered() {
-    let lab = Lab::simulated(45, 2);
-    let (store, _) = lab.open().await;
-    for sequence in 0..8 {
-        write(&store, sequence, 100_000).await.unwrap();
-    }
+    let (lab, store) = open_simulated(45, 2).await;
+    write_each(&store, 0..8, 100_000).await;
     drop(store);
     lab.disks().iter().for_each(SimulatedDisk::end_process);
     let first = lab.disk().calls() + 5;
@@ -197,8 +187,7 @@ async fn record_is_not_reported_absent_while_a_disk_is_unrecovered() {
 /// If a disk cannot sync, an epoch read from it counts as durable only once another disk has persisted it.
 #[tokio::test]
 async fn epoch_read_from_a_disk_that_cannot_sync_is_persisted_on_another() {
-    let lab = Lab::simulated(46, 2);
-    let (store, _) = lab.open().await;
+    let (lab, store) = open_simulated(46, 2).await;
     lab.disks()[1].set_faults(Faults { calls_failing: vec![(0..u64::MAX, libc::EIO)], ..Faults::default() });
     store.raise_epoch(Epoch::new(4)).await.unwrap();
     lab.disks().iter().for_each(SimulatedDisk::end_process);
@@ -218,11 +207,8 @@ async fn epoch_read_from_a_disk_that_cannot_sync_is_persisted_on_another() {
 /// again.
 #[tokio::test(start_paused = true)]
 async fn unreadable_disk_fails_without_marking_its_records_suspect() {
-    let lab = Lab::simulated(47, 1);
-    let (store, _) = lab.open().await;
-    for sequence in 0..12 {
-        write(&store, sequence, 200_000).await.unwrap();
-    }
+    let (lab, store) = open_simulated(47, 1).await;
+    write_each(&store, 0..12, 200_000).await;
     let segments = || lab.disk().names().into_iter().filter(|name| name.starts_with("segment-"));
     assert!(segments().count() > 3);
     let pages = |name: String| (0..200).map(move |page| (name.clone(), page * 4096));

@@ -11,7 +11,7 @@ use dbfs_tests::simulated_disk::{Call, Faults};
 use super::super::error::Error;
 use super::super::{DiskHandle, Store};
 use super::crash::{Model, Step, in_runtime};
-use super::lab::{IDENTITY, Lab, append_all, assert_stored, begin, payload, read, replica, write};
+use super::lab::{IDENTITY, Lab, append_all, assert_stored, begin, open_simulated, payload, read, replica, write};
 
 /// One error of each kind: bad medium, temporary, no space, access denied, read-only medium.
 const CODES: [i32; 5] = [libc::EIO, libc::EMFILE, libc::ENOSPC, libc::EACCES, libc::EROFS];
@@ -193,16 +193,13 @@ fn io_error_at_any_step_of_startup_loses_nothing() {
 async fn temporarily_unreadable_records_are_recovered() {
     let lengths = [100_000, 3000, 150_000];
     for page in 0..70 {
-        let lab = Lab::simulated(31, 1);
-        let (store, _) = lab.open().await;
+        let (lab, store) = open_simulated(31, 1).await;
         for (sequence, length) in (0..).zip(lengths) {
             write(&store, sequence, length).await.unwrap();
         }
         drop(store);
         lab.disk().end_process();
-        let segments: Vec<String> = lab.disk().names();
-        let segments = segments.into_iter().filter(|name| name.starts_with("segment-"));
-        let unreadable = segments.map(|name| (name, page * 4096)).collect();
+        let unreadable = lab.files("segment-").into_iter().map(|name| (name, page * 4096)).collect();
         lab.disk().set_faults(Faults { unreadable, ..Faults::default() });
         let (store, _) = lab.open().await;
         for (sequence, length) in (0..).zip(lengths) {

@@ -14,7 +14,7 @@ use dbfs_tests::simulated_disk::{Faults, SimulatedDisk};
 use tokio::task::JoinHandle;
 
 use super::super::Store;
-use super::lab::{IDENTITY, assert_stored, read, write};
+use super::lab::{IDENTITY, assert_each_stored, assert_stored, read, write};
 use super::offline::{RECORDS, two_disks};
 
 /// How long the tests wait, measured on the paused clock. Retrying an offline disk can take minutes.
@@ -63,9 +63,7 @@ async fn disk_hung_at_startup_joins_when_it_responds() {
         }
         lab.disk().set_faults(Faults::default());
         eventually_within(PATIENCE, "the disk joins", async || all_disks_work(&store)).await;
-        for sequence in (0..RECORDS).chain([20]) {
-            assert_stored(&store, sequence, 100_000).await;
-        }
+        assert_each_stored(&store, (0..RECORDS).chain([20]), 100_000).await;
         shutdown.trigger();
         maintaining.await.unwrap();
         store.close().await.unwrap();

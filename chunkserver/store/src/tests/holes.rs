@@ -12,7 +12,7 @@ use super::super::error::Error;
 use super::super::schema::{BLOCK, PAGE};
 use super::compaction::compact;
 use super::encrypted::keys;
-use super::lab::{Lab, SPARSE, ZEROS, append_all, assert_stored, begin, read, replica, write};
+use super::lab::{Lab, SPARSE, ZEROS, append_all, assert_stored, begin, open_simulated, read, replica, write};
 
 const MIB: usize = 1 << 20;
 /// Packed, batched and streamed records, with whole and short last blocks.
@@ -119,8 +119,7 @@ async fn abandoned_bytes_do_not_show_through_holes() {
 
 #[tokio::test]
 async fn data_that_becomes_a_hole_is_damage() {
-    let lab = Lab::simulated(1, 1);
-    let store = lab.open().await.0;
+    let (lab, store) = open_simulated(1, 1).await;
     write(&store, SPARSE, MIB).await.unwrap();
     let name = lab.disk().names().into_iter().find(|name| name.starts_with("segment-")).unwrap();
     let file = lab.disk().disk().open(&name, OpenMode::Update).await.unwrap();
@@ -149,8 +148,7 @@ async fn compaction_weighs_records_without_their_holes() {
 
 #[tokio::test]
 async fn damaged_list_of_holes_is_rebuilt_from_the_segments() {
-    let lab = Lab::simulated(1, 1);
-    let store = lab.open().await.0;
+    let (lab, store) = open_simulated(1, 1).await;
     write(&store, SPARSE, MIB).await.unwrap();
     store.checkpoint().await.unwrap();
     let name = lab.disk().names().into_iter().rfind(|name| name.starts_with("checkpoint-")).unwrap();

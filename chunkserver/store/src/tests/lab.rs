@@ -100,6 +100,17 @@ impl Lab {
         &self.disks()[0]
     }
 
+    /// The names of the files on the first disk that start with `prefix`.
+    pub(super) fn files(&self, prefix: &str) -> Vec<String> {
+        self.disk().names().into_iter().filter(|name| name.starts_with(prefix)).collect()
+    }
+
+    pub(super) fn lose_checkpoints(&self) {
+        for name in self.files("checkpoint-") {
+            self.disk().lose(&name);
+        }
+    }
+
     /// Opens a store that uses all disks.
     pub(super) async fn open(&self) -> (Store, Vec<Recovered>) {
         let (store, reports) = self.open_as(IDENTITY).await;
@@ -140,6 +151,13 @@ impl Lab {
         self.disks().iter().for_each(SimulatedDisk::restart);
         self.open().await
     }
+}
+
+/// Opens a store on `disks` new simulated disks.
+pub(super) async fn open_simulated(seed: u64, disks: usize) -> (Lab, Store) {
+    let lab = Lab::simulated(seed, disks);
+    let (store, _) = lab.open().await;
+    (lab, store)
 }
 
 pub(super) fn attempt(sequence: u64) -> AttemptId {
@@ -228,9 +246,14 @@ pub(super) async fn append_all(writer: &mut Writer, sequence: u64, length: usize
 }
 
 pub(super) async fn write(store: &Store, sequence: u64, length: usize) -> Result<Stored, Error> {
-    let mut writer = begin(store, sequence, length).await?;
-    append_all(&mut writer, sequence, length, 4).await?;
-    writer.finish(digest(sequence)).await
+    write_copy(store, replica(sequence), length).await
+}
+
+/// Writes records of one length, one after the other.
+pub(super) async fn write_each(store: &Store, sequences: impl IntoIterator<Item = u64>, length: usize) {
+    for sequence in sequences {
+        write(store, sequence, length).await.unwrap();
+    }
 }
 
 /// Writes a later copy of a record.
@@ -267,4 +290,10 @@ pub(super) async fn assert_stored(store: &Store, sequence: u64, length: usize) {
     let content = read(store, sequence).await.unwrap();
     assert!(content == payload(sequence, length), "record {sequence} has the wrong content");
     store.verify(replica(sequence)).await.unwrap();
+}
+
+pub(super) async fn assert_each_stored(store: &Store, sequences: impl IntoIterator<Item = u64>, length: usize) {
+    for sequence in sequences {
+        assert_stored(store, sequence, length).await;
+    }
 }

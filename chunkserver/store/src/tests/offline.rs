@@ -16,17 +16,14 @@ use super::super::index::{Content, DiskNumber, Entry, JournalEntry, SegmentId, S
 use super::super::record::Layout;
 use super::super::schema::{Extent, FORMAT_VERSION, HEAD_BYTES};
 use super::super::tombstone::TOMBSTONES_PER_DISK_MAX;
-use super::lab::{IDENTITY, Lab, assert_stored, read, replica, write};
+use super::lab::{IDENTITY, Lab, assert_each_stored, assert_stored, open_simulated, read, replica, write, write_each};
 
 pub(super) const RECORDS: u64 = 8;
 
 /// Two disks with records on both, and no running process.
 pub(super) async fn two_disks(seed: u64) -> Lab {
-    let lab = Lab::simulated(seed, 2);
-    let (store, _) = lab.open().await;
-    for sequence in 0..RECORDS {
-        write(&store, sequence, 100_000).await.unwrap();
-    }
+    let (lab, store) = open_simulated(seed, 2).await;
+    write_each(&store, 0..RECORDS, 100_000).await;
     assert!(store.usage().iter().all(|disk| disk.used.get() > 100_000));
     store.raise_epoch(Epoch::new(3)).await.unwrap();
     drop(store);
@@ -110,9 +107,7 @@ async fn assert_other_records_stored(store: &Store) {
         let gone = read(store, sequence).await.unwrap_err();
         assert!(matches!(gone, Error::Dropped { .. }), "{gone}");
     }
-    for sequence in (2..RECORDS).chain([20]) {
-        assert_stored(store, sequence, 100_000).await;
-    }
+    assert_each_stored(store, (2..RECORDS).chain([20]), 100_000).await;
 }
 
 /// Records of an unknown owner never become part of a new disk.
@@ -132,9 +127,7 @@ async fn a_directory_that_lost_its_identity_gets_no_new_one() {
         lab.disk().plant("identity", &identity);
         lab.open().await
     };
-    for sequence in 0..RECORDS {
-        assert_stored(&store, sequence, 100_000).await;
-    }
+    assert_each_stored(&store, 0..RECORDS, 100_000).await;
 }
 
 /// The store refuses a disk that belongs to another node or is a copy of a directory in use. The remaining disk stays
@@ -180,9 +173,7 @@ async fn without_any_disk_a_node_follows_its_leader() {
     lab.disks().iter().for_each(|disk| disk.set_faults(Faults::default()));
     store.0.retry_all_disks().await;
     assert_eq!(store.offline(), []);
-    for sequence in 0..RECORDS {
-        assert_stored(&store, sequence, 100_000).await;
-    }
+    assert_each_stored(&store, 0..RECORDS, 100_000).await;
     let (store, _) = lab.after_power_cut().await;
     assert_eq!(store.epoch(), Epoch::new(9));
     let stale = store.drop_replicas(Epoch::new(8), &[replica(0)]).await.unwrap_err();

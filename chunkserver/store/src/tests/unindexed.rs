@@ -3,7 +3,9 @@
 use common::ids::{Epoch, ReplicaId};
 
 use super::super::Store;
-use super::lab::{Lab, assert_stored, attempt, copy, read, replica, write, write_copy};
+use super::lab::{
+    assert_each_stored, assert_stored, attempt, copy, open_simulated, read, replica, write_copy, write_each,
+};
 
 /// A record length at which three records fill a segment.
 const LENGTH: usize = 200_000;
@@ -31,11 +33,8 @@ async fn enter_unindexed(store: &Store) -> usize {
 
 #[tokio::test]
 async fn a_record_that_the_index_lacks_is_found_in_its_segment() {
-    let lab = Lab::simulated(31, 1);
-    let (store, _) = lab.open().await;
-    for sequence in 0..12 {
-        write(&store, sequence, LENGTH).await.unwrap();
-    }
+    let (lab, store) = open_simulated(31, 1).await;
+    write_each(&store, 0..12, LENGTH).await;
     write_copy(&store, copy(1, 2), LENGTH).await.unwrap();
     assert_eq!(enter_unindexed(&store).await, 0);
 
@@ -51,9 +50,7 @@ async fn a_record_that_the_index_lacks_is_found_in_its_segment() {
     let records = store.usage()[0].records;
     assert_eq!(enter_unindexed(&store).await, lost.len());
     assert_eq!(store.usage()[0].records, records + lost.len() as u64);
-    for sequence in 0..12 {
-        assert_stored(&store, sequence, LENGTH).await;
-    }
+    assert_each_stored(&store, 0..12, LENGTH).await;
     assert_eq!(enter_unindexed(&store).await, 0);
     let store = lab.after_power_cut().await.0;
     assert_stored(&store, 4, LENGTH).await;
@@ -61,11 +58,8 @@ async fn a_record_that_the_index_lacks_is_found_in_its_segment() {
 
 #[tokio::test]
 async fn dropped_records_are_not_reindexed() {
-    let lab = Lab::simulated(32, 1);
-    let (store, _) = lab.open().await;
-    for sequence in 0..9 {
-        write(&store, sequence, LENGTH).await.unwrap();
-    }
+    let (_lab, store) = open_simulated(32, 1).await;
+    write_each(&store, 0..9, LENGTH).await;
     let epoch = Epoch::new(1);
     store.drop_replicas(epoch, &[replica(1)]).await.unwrap();
     lose_entry(&store, replica(4));

@@ -4,7 +4,7 @@ use common::units::ByteCount;
 use futures::future::join_all;
 
 use super::super::Store;
-use super::lab::{Lab, ZEROS, append_all, assert_stored, begin, digest, write};
+use super::lab::{Lab, ZEROS, append_all, assert_each_stored, begin, digest, write};
 
 const MIB: usize = 1 << 20;
 const WRITERS: u64 = 4;
@@ -75,7 +75,5 @@ async fn trimmed_segment_takes_further_records_and_survives_a_power_cut() {
 
     let store = lab.after_power_cut().await.0;
 
-    for sequence in (0..WRITERS).chain([9]) {
-        assert_stored(&store, sequence, LENGTH).await;
-    }
+    assert_each_stored(&store, (0..WRITERS).chain([9]), LENGTH).await;
 }
