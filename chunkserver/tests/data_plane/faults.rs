@@ -4,16 +4,15 @@ use std::time::Duration;
 
 use common::error::Kind;
 use common::ids::NodeId;
-use common::tls::{ALPN_BULK, Identity};
 use dbfs_tests::eventually;
 use proto::bulk::blocks;
-use proto::bulk::dial::{Deadlines, Dialer};
+use proto::bulk::dial::Deadlines;
 use proto::bulk::error::Error;
 use proto::bulk::frame::DATA_BYTES_MAX;
 use proto::bulk::message::PutBegin;
 
 use super::cluster;
-use super::harness::{CLUSTER, CLUSTER_ID, Cluster, attempt_id, content, digest, get, put};
+use super::harness::{Cluster, attempt_id, content, digest, get, put};
 
 async fn is_stored(cluster: &Cluster, node: usize, attempt: u64) -> bool {
     let request = cluster.get_request(node, attempt, 0, 1);
@@ -24,11 +23,6 @@ async fn is_stored(cluster: &Cluster, node: usize, attempt: u64) -> bool {
             false
         }
     }
-}
-
-fn idle(cluster: &Cluster) -> bool {
-    let nodes = &cluster.nodes;
-    nodes.iter().all(|node| node.counters().in_flight_bytes.get() == 0)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -61,16 +55,7 @@ async fn block_corrupted_in_transit_is_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn delegate_refuses_a_corrupt_block_from_the_primary() {
     let cluster = cluster(2).await;
-    let identity = Identity::load(&cluster.directory.path().join("identity1")).unwrap();
-    let dialer = Dialer::new(
-        cluster.network.clone(),
-        std::sync::Arc::new(identity.client_config(ALPN_BULK).unwrap()),
-        CLUSTER,
-        CLUSTER_ID,
-        Some(NodeId::new(1)),
-        cluster.clock.clone(),
-    );
-    let mut connection = dialer.unwrap().connect(&cluster.nodes[1].target()).await.unwrap();
+    let mut connection = cluster.connect_as(cluster.node_tls(1), 1, 1).await;
     for (attempt, hint) in [(1, None), (2, Some(200_000))] {
         let sent = content(200_000, attempt);
         let sums = blocks::checksums(attempt_id(attempt), 0, &sent);
@@ -144,7 +129,7 @@ async fn put_error_identifies_the_failed_delegate() {
     assert!(error.kind().is_passing(), "{error}");
     assert!(connection.is_reusable(), "the connection to the primary stays usable");
     assert!(!is_stored(&cluster, 0, 1).await);
-    eventually("all memory is released", async || idle(&cluster)).await;
+    eventually("all memory is released", async || cluster.is_idle()).await;
 
     // The next put's error names the failed node too, although nothing listens at its address any more.
     for (attempt, hint) in [(2, None), (3, Some(1000))] {
@@ -172,7 +157,7 @@ async fn disconnected_or_aborted_put_frees_its_resources() {
             sending.abort().await.unwrap();
             assert!(connection.is_reusable());
         }
-        eventually("all memory is released", async || idle(&cluster)).await;
+        eventually("all memory is released", async || cluster.is_idle()).await;
         for node in [0, 1] {
             assert!(!is_stored(&cluster, node, attempt).await);
         }

@@ -63,7 +63,7 @@ pub(crate) struct Cluster {
     pub(crate) key: DataPlaneKey,
     pub(crate) clock: Clock,
     pub(crate) network: Network,
-    pub(crate) directory: tempfile::TempDir,
+    directory: tempfile::TempDir,
     /// The nodes' public keys, as every node knows them.
     pub(crate) node_keys: Arc<Mutex<BTreeMap<NodeId, Digest>>>,
     ca_pem: String,
@@ -199,6 +199,24 @@ impl Cluster {
 
     pub(crate) async fn connect(&self, node: usize) -> Connection {
         self.dialer().connect(&self.nodes[node].target()).await.unwrap()
+    }
+
+    /// The TLS configuration that presents the certificate of the node with the id `number`.
+    pub(crate) fn node_tls(&self, number: u64) -> Arc<rustls::ClientConfig> {
+        let identity = Identity::load(&self.directory.path().join(format!("identity{number}"))).unwrap();
+        Arc::new(identity.client_config(ALPN_BULK).unwrap())
+    }
+
+    /// Connects to `node`, and claims to be the node with the id `claimed`.
+    pub(crate) async fn connect_as(&self, tls: Arc<rustls::ClientConfig>, claimed: u64, node: usize) -> Connection {
+        let me = Some(NodeId::new(claimed));
+        let dialer = Dialer::new(self.network.clone(), tls, CLUSTER, CLUSTER_ID, me, self.clock.clone());
+        dialer.unwrap().connect(&self.nodes[node].target()).await.unwrap()
+    }
+
+    /// Whether no node holds memory for a transfer.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.nodes.iter().all(|node| node.counters().in_flight_bytes.get() == 0)
     }
 
     pub(crate) fn grant(&self, node: usize, attempt: u64, operation: Operation) -> Grant {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use common::error::Kind;
 use common::ids::NodeId;
-use common::tls::{ALPN_BULK, Identity, Role};
+use common::tls::Role;
 use common::units::{ByteCount, Span};
 use dbfs_chunkserver::data_plane::server::settings::DataPlaneSettings;
 use dbfs_tests::eventually;
@@ -66,11 +66,7 @@ async fn writes_beyond_the_memory_limit_are_refused_as_busy() {
         assert!(node.counters().in_flight_bytes.get() <= 8 << 20);
     }
     drop(connections);
-    eventually("all memory is released", async || {
-        let nodes = &cluster.nodes;
-        nodes.iter().all(|node| node.counters().in_flight_bytes.get() == 0)
-    })
-    .await;
+    eventually("all memory is released", async || cluster.is_idle()).await;
     put(&mut cluster.connect(0).await, &cluster.put_request(9, None), &content(100, 1)).await.unwrap();
 }
 
@@ -132,7 +128,7 @@ async fn stalled_reader_is_disconnected() {
 
 type Halves = (
     FrameReader<tokio::io::ReadHalf<Box<dyn common::net::Duplex>>>,
-    tokio::io::WriteHalf<Box<dyn common::net::Duplex>>,
+    FrameWriter<tokio::io::WriteHalf<Box<dyn common::net::Duplex>>>,
 );
 
 /// Opens a connection to send frames that the real client would not send.
@@ -142,8 +138,7 @@ pub(crate) async fn connect_raw(cluster: &Cluster) -> Halves {
 
 /// Opens a connection like [`connect_raw`], but to `node`, and claims to be the node `me`.
 async fn connect_raw_as(cluster: &Cluster, node: usize, me: Option<NodeId>) -> Halves {
-    let identity = Identity::load(&cluster.directory.path().join("identity1")).unwrap();
-    let tls = std::sync::Arc::new(identity.client_config(ALPN_BULK).unwrap());
+    let tls = cluster.node_tls(1);
     let stream = cluster.network.connect(&cluster.nodes[node].address).await.unwrap();
     let name = common::tls::expected_name(&Role::Chunkserver(CLUSTER.to_owned())).unwrap();
     let stream = tokio_rustls::TlsConnector::from(tls).connect(name, stream).await.unwrap();
@@ -151,7 +146,7 @@ async fn connect_raw_as(cluster: &Cluster, node: usize, me: Option<NodeId>) -> H
     let (reading, writing) = tokio::io::split(stream);
     let (mut reader, mut writer) = (FrameReader::new(reading), FrameWriter::new(writing));
     handshake::ask(&mut reader, &mut writer, &Hello::of(CLUSTER_ID, me)).await.unwrap();
-    (reader, writer.into_inner())
+    (reader, writer)
 }
 
 /// The client's pool also limits its connections, and reuses only those whose last request is complete.
@@ -178,7 +173,8 @@ async fn pool_limits_its_connections() {
 async fn malformed_frame_closes_the_connection() {
     let cluster = cluster(1).await;
     let garbage = [0x55; HEADER_BYTES];
-    let (mut reader, mut stream) = connect_raw(&cluster).await;
+    let (mut reader, writer) = connect_raw(&cluster).await;
+    let mut stream = writer.into_inner();
     stream.write_all(&garbage).await.unwrap();
     stream.flush().await.unwrap();
     let frame = reader.next().await.unwrap().unwrap();
@@ -191,8 +187,7 @@ async fn malformed_frame_closes_the_connection() {
 async fn excess_requests_and_reused_request_numbers_are_refused() {
     let settings = DataPlaneSettings { requests_per_connection_max: 2, ..DataPlaneSettings::default() };
     let cluster = cluster_with(1, settings).await;
-    let (mut reader, stream) = connect_raw(&cluster).await;
-    let mut writer = FrameWriter::new(stream);
+    let (mut reader, mut writer) = connect_raw(&cluster).await;
     // Puts whose blocks never arrive.
     for number in 1..=3 {
         let begin = cluster.put_request_at(0, None, number, None);
@@ -241,8 +236,7 @@ async fn silent_connections_do_not_lock_out_clients() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_trickle_of_small_frames_is_refused() {
     let cluster = cluster(1).await;
-    let (mut reader, stream) = connect_raw(&cluster).await;
-    let mut writer = FrameWriter::new(stream);
+    let (mut reader, mut writer) = connect_raw(&cluster).await;
     let request = RequestNumber::new(1);
     writer.control(request, &cluster.put_request_at(0, None, 1, None));
     let data = content(65_536, 1);
@@ -264,8 +258,7 @@ async fn cancelled_get_stops_sending() {
     let sent = content(32 << 20, 1);
     let begin = cluster.put_request_at(0, None, 1, None);
     put(&mut cluster.connect(0).await, &begin, &sent).await.unwrap();
-    let (mut reader, stream) = connect_raw(&cluster).await;
-    let mut writer = FrameWriter::new(stream);
+    let (mut reader, mut writer) = connect_raw(&cluster).await;
     let (first, second) = (RequestNumber::new(1), RequestNumber::new(2));
     writer.control(first, &cluster.get_request(0, 1, 0, sent.len() as u64));
     writer.flush().await.unwrap();
@@ -299,8 +292,7 @@ async fn connections_beyond_the_limit_are_refused_with_a_reason() {
     // delegate.
     let mut held = cluster.connect(0).await;
     put(&mut held, &cluster.put_request(1, None), &content(100_000, 1)).await.unwrap();
-    let (mut reader, stream) = connect_raw(&cluster).await;
-    let mut writer = FrameWriter::new(stream);
+    let (mut reader, mut writer) = connect_raw(&cluster).await;
     writer.control(RequestNumber::new(1), &cluster.get_request(0, 1, 0, 1));
     writer.flush().await.unwrap();
     let goodbye: Goodbye = reader.next().await.unwrap().unwrap().decode().unwrap();

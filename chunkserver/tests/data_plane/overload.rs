@@ -17,7 +17,6 @@ use proto::bulk::error::Error;
 use proto::bulk::frame::{DATA_BYTES_MAX, RequestNumber};
 use proto::bulk::grant::Operation;
 use proto::bulk::message::{Failure, GetRequest};
-use proto::bulk::transport::FrameWriter;
 
 use super::cluster_with;
 use super::harness::{Cluster, attempt_id, content, digest, get, put};
@@ -307,8 +306,7 @@ async fn connections_without_a_grant_are_evicted_for_authenticated_ones() {
     let cluster = with_connections(3).await;
     let mut silent = cluster.connect(0).await;
     // A client that requests a chunk for which its grant is not valid, and never reads.
-    let (_reader, stream) = connect_raw(&cluster).await;
-    let mut writer = FrameWriter::new(stream);
+    let (_reader, mut writer) = connect_raw(&cluster).await;
     let mut foreign = get_request_as(&cluster, 9, 1);
     foreign.grant = cluster.grant(0, 5, Operation::Read).seal(&cluster.key);
     writer.control(RequestNumber::new(1), &foreign);
@@ -331,8 +329,7 @@ async fn connections_without_a_grant_are_evicted_for_authenticated_ones() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connection_that_never_reads_is_evicted() {
     let cluster = with_connections(1).await;
-    let (_reader, stream) = connect_raw(&cluster).await;
-    let mut writer = FrameWriter::new(stream);
+    let (_reader, mut writer) = connect_raw(&cluster).await;
     let without_grant = GetRequest { grant: Vec::new(), ..get_request_as(&cluster, 9, 1) };
     let (data, sums) = (vec![1; DATA_BYTES_MAX], [0; 16]);
     let mut number = RequestNumber::new(1);
@@ -391,8 +388,7 @@ async fn transfer_below_the_minimum_rate_is_aborted() {
     };
     assert!(error.to_string().contains("slow"), "{error}");
     // A small put whose data never arrives, on a connection that is not silent.
-    let (mut reader, stream) = connect_raw(&cluster).await;
-    let mut writer = FrameWriter::new(stream);
+    let (mut reader, mut writer) = connect_raw(&cluster).await;
     writer.control(RequestNumber::new(1), &cluster.put_request_at(0, None, 2, Some(1000)));
     let chatting = async {
         loop {

@@ -5,7 +5,6 @@ use std::time::Duration;
 use common::error::Kind;
 use common::ids::{ClusterId, Epoch, KeyId, NodeId};
 use common::time::{ClusterTime, Instant};
-use common::tls::{ALPN_BULK, Identity};
 use dbfs_chunkserver::node::HeartbeatUpdate;
 use dbfs_tests::eventually;
 use proto::bulk::dial::{Dialer, Target};
@@ -132,12 +131,8 @@ async fn copy_grant_is_valid_only_for_its_peer_node() {
     let cluster = cluster(2).await;
     let sent = content(1000, 1);
     put(&mut cluster.connect(0).await, &cluster.put_request(1, None), &sent).await.unwrap();
-    let identity = Identity::load(&cluster.directory.path().join("identity2")).unwrap();
-    let tls = std::sync::Arc::new(identity.client_config(ALPN_BULK).unwrap());
     for (node, permitted) in [(2, true), (3, false)] {
-        let me = Some(NodeId::new(node));
-        let dialer = Dialer::new(cluster.network.clone(), tls.clone(), CLUSTER, CLUSTER_ID, me, cluster.clock.clone());
-        let mut connection = dialer.unwrap().connect(&cluster.nodes[0].target()).await.unwrap();
+        let mut connection = cluster.connect_as(cluster.node_tls(2), node, 0).await;
         let copy = Operation::Copy { peer: NodeId::new(2) };
         let mut request = cluster.get_request(0, 1, 0, 1000);
         request.grant = cluster.grant(0, 1, copy).seal(&cluster.key);
@@ -149,25 +144,15 @@ async fn copy_grant_is_valid_only_for_its_peer_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn delegate_grant_is_accepted_only_from_the_primary() {
     let cluster = cluster(2).await;
-    let identity = Identity::load(&cluster.directory.path().join("identity1")).unwrap();
-    let of_a_node = std::sync::Arc::new(identity.client_config(ALPN_BULK).unwrap());
+    let of_a_node = cluster.node_tls(1);
     let good = cluster.put_request(1, None);
     let begin = PutBegin { grant: good.delegate_grant, delegate_grant: Vec::new(), ..good };
     // Without a certificate, any client could claim to be node 1.
-    let identity = Identity::load(&cluster.directory.path().join("identity2")).unwrap();
-    let of_another = std::sync::Arc::new(identity.client_config(ALPN_BULK).unwrap());
+    let of_another = cluster.node_tls(2);
     let callers =
         [(cluster.client_tls(), 1, false), (of_another, 1, false), (of_a_node.clone(), 3, false), (of_a_node, 1, true)];
     for (tls, node, permitted) in callers {
-        let dialer = Dialer::new(
-            cluster.network.clone(),
-            tls,
-            CLUSTER,
-            CLUSTER_ID,
-            Some(NodeId::new(node)),
-            cluster.clock.clone(),
-        );
-        let mut connection = dialer.unwrap().connect(&cluster.nodes[1].target()).await.unwrap();
+        let mut connection = cluster.connect_as(tls, node, 1).await;
         let outcome = put(&mut connection, &begin, &content(1000, 1)).await;
         let refused = outcome.map_err(|error| error.kind()).err();
         assert_eq!(refused, (!permitted).then_some(Kind::Denied));
@@ -180,11 +165,7 @@ async fn a_node_is_recognised_on_a_connection_that_began_before_it_was_known() {
     let cluster = cluster(2).await;
     let primary = NodeId::new(1);
     let key = cluster.node_keys.lock().remove(&primary).unwrap();
-    let identity = Identity::load(&cluster.directory.path().join("identity1")).unwrap();
-    let tls = std::sync::Arc::new(identity.client_config(ALPN_BULK).unwrap());
-    let (network, clock) = (cluster.network.clone(), cluster.clock.clone());
-    let dialer = Dialer::new(network, tls, CLUSTER, CLUSTER_ID, Some(primary), clock).unwrap();
-    let mut connection = dialer.connect(&cluster.nodes[1].target()).await.unwrap();
+    let mut connection = cluster.connect_as(cluster.node_tls(1), 1, 1).await;
     let good = cluster.put_request(1, None);
     let begin = PutBegin { grant: good.delegate_grant, delegate_grant: Vec::new(), ..good };
     let refused = put(&mut connection, &begin, &content(1000, 1)).await.unwrap_err();
@@ -298,8 +279,7 @@ async fn connection_to_the_wrong_cluster_or_node_fails() {
     let error = cluster.dialer().connect(&wrong_node).await.unwrap_err();
     assert!(matches!(error, Error::WrongNode { .. }), "{error}");
 
-    let identity = Identity::load(&cluster.directory.path().join("identity2")).unwrap();
-    let tls = std::sync::Arc::new(identity.client_config(ALPN_BULK).unwrap());
+    let tls = cluster.node_tls(2);
     let dialer = |name: &str, id| {
         Dialer::new(cluster.network.clone(), tls.clone(), name, id, None, cluster.clock.clone()).unwrap()
     };

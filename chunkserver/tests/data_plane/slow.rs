@@ -149,10 +149,7 @@ async fn link_stalled_in_one_direction_times_out() {
     let cluster = cluster_with(2, short_timeout_settings()).await;
     let sent = content(LENGTH, 1);
     put(&mut cluster.connect(0).await, &cluster.put_request(1, None), &sent).await.unwrap();
-    let idle = || {
-        let mut nodes = cluster.nodes.iter();
-        nodes.all(|node| node.counters().in_flight_bytes.get() == 0)
-    };
+
     for (attempt, direction) in [(2, "up"), (3, "down")] {
         let link = NarrowLink::to(&cluster, 0).await;
         let mut connection = link.connect(&cluster, 0).await;
@@ -163,7 +160,7 @@ async fn link_stalled_in_one_direction_times_out() {
         let error = put(&mut connection, &cluster.put_request(attempt, None), &sent).await.unwrap_err();
         let noticed = matches!(error, Error::Timeout { .. } | Error::Refused { .. });
         assert!(noticed, "{direction}: {error}");
-        eventually("the nodes have also detected the stall", async || idle()).await;
+        eventually("the nodes have also detected the stall", async || cluster.is_idle()).await;
     }
     let link = NarrowLink::to(&cluster, 0).await;
     let mut connection = link.connect(&cluster, 0).await;

@@ -301,19 +301,21 @@ impl Installation {
         found.map(|family| family.get_metric()[0].clone())
     }
 
+    fn files_client(&self, node: &Node) -> FilesClient {
+        let role = Role::Chunkserver("alpha".to_owned());
+        let tls = Arc::clone(&self.client_tls);
+        FilesClient::new(proto::control::connect(&self.network, &node.config.listen.control, &role, tls).unwrap())
+    }
+
     /// Calls one node after the other until one answers.
-    async fn call_any_node<T, F>(&self, call: impl Fn(FilesClient) -> F) -> Result<T, RpcError>
-    where
-        F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
-    {
+    async fn call_any_node<T>(
+        &self,
+        call: impl AsyncFn(FilesClient) -> tonic::Result<tonic::Response<T>>,
+    ) -> Result<T, RpcError> {
         eventually("a reply from the leader", async || {
             let mut last = RpcError::not_leader(None);
             for node in self.nodes.iter().filter(|node| node.running.is_some()) {
-                let role = Role::Chunkserver("alpha".to_owned());
-                let tls = Arc::clone(&self.client_tls);
-                let address = &node.config.listen.control;
-                let channel = proto::control::connect(&self.network, address, &role, tls).unwrap();
-                match call(FilesClient::new(channel)).await {
+                match call(self.files_client(node)).await {
                     Ok(reply) => return Ok(Ok(reply.into_inner())),
                     Err(status) => last = RpcError::from(status),
                 }
@@ -333,10 +335,7 @@ impl Installation {
             chunks: vec![wire::ChunkRequest { index, avoid_nodes: avoid.to_vec(), ..Default::default() }],
             ..Default::default()
         };
-        let reply = self.call_any_node(|mut files| {
-            let request = request.clone();
-            async move { files.plan_chunks(request).await }
-        });
+        let reply = self.call_any_node(async |mut files| files.plan_chunks(request.clone()).await);
         reply.await.unwrap().plans.remove(0)
     }
 
@@ -435,10 +434,7 @@ impl Installation {
     }
 
     pub(crate) async fn seal(&self, request: &wire::SealRequest) -> Outcome {
-        let reply = self.call_any_node(|mut files| {
-            let request = request.clone();
-            async move { files.seal(request).await }
-        });
+        let reply = self.call_any_node(async |mut files| files.seal(request.clone()).await);
         reply.await.unwrap().outcome.unwrap()
     }
 
@@ -451,10 +447,7 @@ impl Installation {
             receipt: Some(receipt.clone()),
         };
         eventually("a readable copy", async || {
-            let located = self.call_any_node(|mut files| {
-                let request = request.clone();
-                async move { files.locate_chunk(request).await }
-            });
+            let located = self.call_any_node(async |mut files| files.locate_chunk(request.clone()).await);
             let chunk = located.await.unwrap();
             for replica in &chunk.replicas {
                 if let Ok(bytes) = self.get(&chunk, replica).await {
@@ -488,28 +481,15 @@ impl Installation {
             upload_id: upload,
             wait_millis: 10_000,
         };
-        let reply = self.call_any_node(|mut files| {
-            let request = request.clone();
-            async move { files.get_outcome(request).await }
-        });
+        let reply = self.call_any_node(async |mut files| files.get_outcome(request.clone()).await);
         reply.await.unwrap().outcome.unwrap()
     }
 
     /// Returns the manifest from `node`. Retries transient errors.
     pub(crate) async fn manifest(&self, node: usize, version: u64) -> Result<wire::GetManifestReply, RpcError> {
-        let request = wire::GetManifestRequest {
-            ticket: self.names.read_ticket(self.cluster_id(), version),
-            version,
-            first_index: 0,
-            limit: None,
-            with_fragments: false,
-        };
-        let role = Role::Chunkserver("alpha".to_owned());
-        let address = &self.nodes[node].config.listen.control;
+        let request = self.names.manifest_request(self.cluster_id(), version);
         eventually("the manifest", async || {
-            let tls = Arc::clone(&self.client_tls);
-            let channel = proto::control::connect(&self.network, address, &role, tls).unwrap();
-            match FilesClient::new(channel).get_manifest(request.clone()).await.map_err(RpcError::from) {
+            match self.files_client(&self.nodes[node]).get_manifest(request.clone()).await.map_err(RpcError::from) {
                 Err(error) if error.kind.is_passing() => Err(error),
                 outcome => Ok(outcome.map(tonic::Response::into_inner)),
             }
@@ -520,10 +500,7 @@ impl Installation {
     /// Reports a copy that could not be read with `read_grant`.
     pub(crate) async fn report_copy(&self, read_grant: Bytes) {
         let request = wire::ReportCopiesRequest { read_grants: vec![read_grant] };
-        let reply = self.call_any_node(|mut files| {
-            let request = request.clone();
-            async move { files.report_copies(request).await }
-        });
+        let reply = self.call_any_node(async |mut files| files.report_copies(request.clone()).await);
         reply.await.unwrap();
     }
 

@@ -10,6 +10,7 @@ use common::task;
 use common::time::Clock;
 use common::tls::{ALPN_CONTROL, Identity, Reloadable};
 use parking_lot::Mutex;
+use proto::files::v1::GetManifestRequest;
 use proto::registry::v1 as wire;
 use proto::registry::v1::cluster_order::Order;
 use proto::registry::v1::registry_server::{Registry, RegistryServer};
@@ -184,6 +185,11 @@ impl FakeNames {
 
     pub(super) fn read_ticket(&self, cluster: ClusterId, version: u64) -> prost::bytes::Bytes {
         self.read_ticket_in("a", cluster, version)
+    }
+
+    /// Asks for the whole manifest of `version`.
+    pub(super) fn manifest_request(&self, cluster: ClusterId, version: u64) -> GetManifestRequest {
+        GetManifestRequest { ticket: self.read_ticket(cluster, version), version, ..GetManifestRequest::default() }
     }
 
     pub(super) fn read_ticket_in(&self, bucket: &str, cluster: ClusterId, version: u64) -> prost::bytes::Bytes {

@@ -283,13 +283,7 @@ impl Member {
     }
 
     pub(super) async fn manifest(&self, version: u64) -> Result<wire::GetManifestReply, tonic::Status> {
-        let request = wire::GetManifestRequest {
-            ticket: self.names.read_ticket(self.cluster_id(), version),
-            version,
-            first_index: 0,
-            limit: None,
-            with_fragments: false,
-        };
+        let request = self.names.manifest_request(self.cluster_id(), version);
         self.files.clone().get_manifest(request).await.map(tonic::Response::into_inner)
     }
 
