@@ -7,7 +7,6 @@ use common::tls::Role;
 use proto::bulk::grant::{self, Grant};
 use proto::files::v1 as wire;
 use proto::nodes::v1 as nodes;
-use wire::seal_reply::Outcome;
 
 use super::support::{self, CHUNK, DISK, Member, code, content};
 
@@ -30,11 +29,7 @@ async fn node_rpcs_are_denied_to_callers_outside_the_cluster() {
         let mut non_member = member.nodes_as(role);
         let refused = non_member.heartbeat(heartbeat.clone()).await.unwrap_err();
         assert_eq!(code(refused), denied, "{role:?}");
-        let inventory = nodes::InventoryRequest {
-            cluster_id: member.cluster_id().bytes().to_vec().into(),
-            ..nodes::InventoryRequest::default()
-        };
-        let refused = non_member.report_inventory(inventory).await.unwrap_err();
+        let refused = non_member.report_inventory(member.inventory_request()).await.unwrap_err();
         assert_eq!(code(refused), denied, "{role:?}");
     }
     // A node of another cluster is refused, even if both clusters have the same name. So is a node that has not joined.
@@ -51,12 +46,7 @@ async fn node_rpcs_are_denied_to_callers_outside_the_cluster() {
     let mut another = member.nodes_as(Some(&Role::Chunkserver("alpha".to_owned())));
     let refused = another.heartbeat(member.heartbeat_request(&[DISK], &[])).await.unwrap_err();
     assert_eq!(code(refused), denied);
-    let inventory = nodes::InventoryRequest {
-        cluster_id: member.cluster_id().bytes().to_vec().into(),
-        node_id: member.cluster.node_id().get(),
-        ..nodes::InventoryRequest::default()
-    };
-    let refused = another.report_inventory(inventory).await.unwrap_err();
+    let refused = another.report_inventory(member.inventory_request()).await.unwrap_err();
     assert_eq!(code(refused), denied);
 }
 
@@ -65,7 +55,7 @@ async fn ticket_outside_its_scope_is_denied() {
     let member = Member::start().await;
     let (here, elsewhere) = (member.cluster_id(), ClusterId::new([0; 16]));
     let request = member.store(1, &content(10)).await;
-    assert!(matches!(member.seal(request).await, Outcome::Published(_)));
+    member.publish(request).await;
     let names = &member.names;
     let wrong = [
         names.read_ticket(here, 2),
@@ -99,7 +89,7 @@ async fn tickets_end_with_their_login() {
     let member = Member::start().await;
     let here = member.cluster_id();
     let request = member.store(1, &content(10)).await;
-    assert!(matches!(member.seal(request.clone()).await, Outcome::Published(_)));
+    member.publish(request.clone()).await;
     let (upload, read) = (member.names.upload_ticket(here, 1, CHUNK as u64), member.names.read_ticket(here, 1));
     member.names.end_logins();
     let names = &member.cluster.names;
@@ -116,16 +106,7 @@ async fn tickets_end_with_their_login() {
             .await
             .map(drop),
         files.abandon(wire::AbandonRequest { ticket: upload, upload_id: 1 }).await.map(drop),
-        files
-            .get_manifest(wire::GetManifestRequest {
-                ticket: read,
-                version: 1,
-                first_index: 0,
-                limit: None,
-                with_fragments: false,
-            })
-            .await
-            .map(drop),
+        files.get_manifest(wire::GetManifestRequest { ticket: read, version: 1, ..Default::default() }).await.map(drop),
     ];
     for (at, outcome) in refused.into_iter().enumerate() {
         assert_eq!(code(outcome.unwrap_err()), (Kind::Denied, "E_TICKET_REVOKED".to_owned()), "call {at}");
@@ -136,8 +117,7 @@ async fn tickets_end_with_their_login() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn copies_are_reported_with_a_grant_to_read_them() {
     let member = Member::start().await;
-    let request = member.store(1, &content(10)).await;
-    assert!(matches!(member.seal(request).await, Outcome::Published(_)));
+    member.publish(member.store(1, &content(10)).await).await;
     let to_read = member.manifest(1).await.unwrap().chunks[0].replicas[0].grant.clone();
     let to_write = member.plan(2, 1).await.unwrap().plans[0].grant.clone();
     let report = async |read_grants: &[&Bytes]| {
@@ -171,8 +151,7 @@ async fn grants_expire_after_their_lifetime() {
     let member = Member::start().await;
     let keys = support::keys(&member.send_heartbeat().await);
     let node = member.cluster.node_id();
-    let request = member.store(1, &content(10)).await;
-    assert!(matches!(member.seal(request).await, Outcome::Published(_)));
+    member.publish(member.store(1, &content(10)).await).await;
     let to_write = member.plan(2, 1).await.unwrap().plans[0].grant.clone();
     let to_read = member.manifest(1).await.unwrap().chunks[0].replicas[0].grant.clone();
     let lifetime = member.cluster.config.timings.grant_lifetime.get();

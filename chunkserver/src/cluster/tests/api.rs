@@ -9,13 +9,9 @@ use proto::cluster_log::v1 as log;
 use proto::files::v1 as wire;
 use wire::seal_reply::Outcome;
 
-use super::support::{CHUNK, DISK, Member, code, content};
+use super::support::{CHUNK, DISK, Member, attempt, code, content};
 use crate::cluster::store::upload;
 use crate::id_list;
-
-fn attempt(receipt: &wire::ChunkReceipt) -> AttemptId {
-    AttemptId::try_from(receipt.attempt.as_ref()).unwrap()
-}
 
 fn replica(receipt: &wire::ChunkReceipt) -> ReplicaId {
     ReplicaId::first(attempt(receipt))
@@ -57,7 +53,7 @@ async fn a_file_is_sealed_published_and_read() {
 async fn an_upload_keeps_the_content_it_was_sealed_with() {
     let member = Member::start().await;
     let request = member.store(1, &content(10)).await;
-    assert!(matches!(member.seal(request.clone()).await, Outcome::Published(_)));
+    member.publish(request.clone()).await;
     let otherwise = wire::SealRequest { digest: vec![3; 32].into(), ..request.clone() };
     let refused = member.files.clone().seal(otherwise).await.unwrap_err();
     assert_eq!(code(refused), (Kind::Conflict, "E_UPLOAD_ENDED".to_owned()));
@@ -65,7 +61,7 @@ async fn an_upload_keeps_the_content_it_was_sealed_with() {
     let abandon = wire::AbandonRequest { ticket: request.ticket.clone(), upload_id: 1 };
     let refused = member.files.clone().abandon(abandon).await.unwrap_err();
     assert_eq!(code(refused), (Kind::Conflict, "E_UPLOAD_SEALED".to_owned()));
-    assert!(matches!(member.seal(request).await, Outcome::Published(_)));
+    member.publish(request).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -77,7 +73,7 @@ async fn an_empty_file_needs_no_plan() {
     request.receipts.clear();
     request.size = 0;
     request.digest = blake3::hash(b"").as_bytes().to_vec().into();
-    assert!(matches!(member.seal(request).await, Outcome::Published(_)));
+    member.publish(request).await;
     assert_eq!(member.manifest(6).await.unwrap().chunk_count, 0);
 }
 
@@ -86,7 +82,7 @@ async fn publish_is_retried_after_a_lost_reply() {
     let member = Member::start().await;
     let request = member.store(1, &content(10)).await;
     member.names.lose_answers(3);
-    assert!(matches!(member.seal(request).await, Outcome::Published(_)));
+    member.publish(request).await;
     assert_eq!(member.names.received(|received| received.published[&1]), 4);
 }
 
@@ -99,11 +95,11 @@ async fn undecided_upload_does_not_block_others() {
     puzzling.wait_millis = 0;
     assert!(matches!(member.seal(puzzling.clone()).await, Outcome::Pending(_)));
     let other = member.store(2, &content(10)).await;
-    assert!(matches!(member.seal(other).await, Outcome::Published(_)));
+    member.publish(other).await;
     // The missing answer was not taken for a refusal: the version is published once the names group can decide.
     member.names.set_undecidable(1, false);
     puzzling.wait_millis = wait;
-    assert!(matches!(member.seal(puzzling).await, Outcome::Published(_)));
+    member.publish(puzzling).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -127,8 +123,8 @@ async fn released_version_is_reclaimed() {
     let member = Member::start().await;
     let request = member.store(3, &content(CHUNK + 1)).await;
     let kept = member.store(4, &content(7)).await;
-    assert!(matches!(member.seal(request.clone()).await, Outcome::Published(_)));
-    assert!(matches!(member.seal(kept).await, Outcome::Published(_)));
+    member.publish(request.clone()).await;
+    member.publish(kept).await;
     member.names.release(3);
     execute_drop_orders(&member, &request.receipts).await;
     assert_eq!(member.names.received(|received| received.releases_recorded), 1);
@@ -224,7 +220,7 @@ async fn inventory_reply_lists_only_dead_attempts_to_drop() {
     let sealed = member.store(1, &content(10)).await;
     let unused = member.store(1, &content(10)).await;
     let open = member.store(2, &content(10)).await;
-    assert!(matches!(member.seal(sealed.clone()).await, Outcome::Published(_)));
+    member.publish(sealed.clone()).await;
     let item = |receipt: &wire::ChunkReceipt| {
         let version = VersionId::new(receipt.version);
         (replica(receipt), ClusterUploadSeq::new(receipt.upload_number), version)
@@ -286,7 +282,7 @@ async fn attempt_under_an_earlier_number_is_kept_while_its_upload_is_open() {
     };
     eventually("the upload has a row", async || recorded(&member)).await;
     assert!(member.inventory(&[item]).await.drop_replicas.is_empty());
-    assert!(matches!(member.seal(request).await, Outcome::Published(_)));
+    member.publish(request).await;
     assert_eq!(member.inventory(&[item]).await.drop_replicas.len(), 1);
 }
 

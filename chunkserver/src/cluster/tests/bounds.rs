@@ -11,7 +11,6 @@ use proto::bulk::grant::Grant;
 use proto::cluster_log::v1 as log;
 use proto::files::v1 as wire;
 use proto::nodes::v1 as nodes;
-use wire::seal_reply::Outcome;
 
 use super::support::{CHUNK, DISK, Member, code, content, keys};
 use crate::id_list;
@@ -27,7 +26,7 @@ async fn uploads_and_plans_have_limits() {
     member.plan(1, 1).await.unwrap();
     let request = member.store(2, &content(10)).await;
     assert_eq!(code(member.plan(3, 1).await.unwrap_err()), busy());
-    assert!(matches!(member.seal(request).await, Outcome::Published(_)));
+    member.publish(request).await;
     member.plan(3, 64).await.unwrap();
     assert_eq!(code(member.plan(3, 65).await.unwrap_err()).0, Kind::Invalid);
     let mut beyond = member.plan_request(3, 1);
@@ -48,13 +47,8 @@ async fn oversized_heartbeats_and_inventories_are_refused() {
         let refused = member.nodes().heartbeat(request).await.unwrap_err();
         assert_eq!(code(refused).0, Kind::Invalid);
     }
-    let inventory = nodes::InventoryRequest {
-        cluster_id: member.cluster_id().bytes().to_vec().into(),
-        node_id: member.cluster.node_id().get(),
-        items: vec![nodes::InventoryItem::default(); 10_001],
-        incarnation: member.cluster.incarnation.to_vec().into(),
-        ..nodes::InventoryRequest::default()
-    };
+    let inventory =
+        nodes::InventoryRequest { items: vec![nodes::InventoryItem::default(); 10_001], ..member.inventory_request() };
     let refused = member.nodes().report_inventory(inventory).await.unwrap_err();
     assert_eq!(code(refused).0, Kind::Invalid);
 }
@@ -70,7 +64,7 @@ async fn upload_larger_than_its_ticket_allows_is_refused() {
     let with = |size_max| wire::SealRequest { ticket: ticket(size_max), ..request.clone() };
     let refused = member.files.clone().seal(with(9)).await.unwrap_err();
     assert_eq!(code(refused), (Kind::Full, "E_OVER_RESERVATION".to_owned()));
-    assert!(matches!(member.seal(with(10)).await, Outcome::Published(_)));
+    member.publish(with(10)).await;
 }
 
 /// A client tries to store as much as possible for a user whose quota has room for one chunk.
@@ -116,8 +110,7 @@ async fn quota_limits_planned_but_unsealed_bytes() {
     assert_eq!(code(member.plan(2, 1).await.unwrap_err()), busy());
     member.send_heartbeat_with(&[DISK], &left).await;
     let unused = member.plan(2, 1).await.unwrap().plans.remove(0).attempt;
-    let request = member.store(2, &content(10)).await;
-    assert!(matches!(member.seal(request).await, Outcome::Published(_)));
+    member.publish(member.store(2, &content(10)).await).await;
     let unused = ReplicaId::first(AttemptId::try_from(unused.as_ref()).unwrap());
     let ordered: Vec<ReplicaId> = id_list::decode(&member.send_heartbeat().await.drop_replicas);
     assert_eq!(ordered, [unused], "only attempts unused by the version are dropped");

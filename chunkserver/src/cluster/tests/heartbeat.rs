@@ -15,7 +15,6 @@ use common::units::{ByteCount, Span};
 use dbfs_tests::eventually;
 use dbfs_tests::simulated_disk::{Faults, SimulatedDisk};
 use proto::files::v1::ReportCopiesRequest;
-use proto::files::v1::seal_reply::Outcome;
 
 use super::support::Member;
 use crate::cluster::store::replica;
@@ -93,9 +92,7 @@ async fn publish(member: &Member, store: &Store, upload: u64) -> AttemptId {
     let receipt = request.receipts[0].clone();
     let attempt = AttemptId::try_from(receipt.attempt.as_ref()).unwrap();
     write(store, attempt, receipt.upload_number, receipt.version).await;
-    let Outcome::Published(_) = member.seal(request).await else {
-        panic!("not published");
-    };
+    member.publish(request).await;
     attempt
 }
 

@@ -4,16 +4,15 @@
 use std::sync::Arc;
 
 use common::checksum::{block_checksum, crc64};
-use common::ids::{AttemptId, ClusterUploadSeq, Digest, Epoch, ReplicaId, VersionId};
+use common::ids::{ClusterUploadSeq, Digest, Epoch, ReplicaId, VersionId};
 use common::net::Network;
 use common::random::Random;
 use common::time::Clock;
 use common::units::ByteCount;
 use dbfs_tests::simulated_disk::SimulatedDisk;
 use proto::files::v1 as wire;
-use proto::files::v1::seal_reply::Outcome;
 
-use super::support::{DISK, Member};
+use super::support::{DISK, Member, attempt};
 use crate::control::LeaderLink;
 use crate::control::inventory::{Reporter, SettledRanges, report_changes};
 use crate::node::HeartbeatUpdate;
@@ -67,22 +66,13 @@ async fn store_chunks(store: &Store, request: &wire::SealRequest) {
     }
 }
 
-fn attempt(receipt: &wire::ChunkReceipt) -> AttemptId {
-    AttemptId::try_from(receipt.attempt.as_ref()).unwrap()
-}
-
-async fn seal_and_publish(member: &Member, request: wire::SealRequest) {
-    let outcome = member.seal(request).await;
-    assert!(matches!(outcome, Outcome::Published(_)), "{outcome:?}");
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn settled_ranges_are_not_reported_again() {
     let member = Member::start().await;
     let reporter = reporter(&member).await;
     let mut settled = SettledRanges::default();
     let (sealed, open) = (member.store(1, &[1; 9000]).await, member.store(2, &[2; 100]).await);
-    seal_and_publish(&member, sealed.clone()).await;
+    member.publish(sealed.clone()).await;
     store_chunks(&reporter.store, &sealed).await;
     // The log has the same sums.
     assert_eq!(report_changes(&reporter, &mut settled).await.unwrap(), 0);
@@ -110,7 +100,7 @@ async fn new_leader_receives_the_full_inventory_and_finds_orphans() {
     let mut settled = SettledRanges::default();
     let (kept, released) = (member.store(1, &[1; 100]).await, member.store(2, &[2; 100]).await);
     for request in [&kept, &released] {
-        seal_and_publish(&member, request.clone()).await;
+        member.publish(request.clone()).await;
         store_chunks(&reporter.store, request).await;
     }
     assert_eq!(report_changes(&reporter, &mut settled).await.unwrap(), 0);

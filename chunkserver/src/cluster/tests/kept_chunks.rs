@@ -9,7 +9,7 @@ use super::support::{CHUNK, Member, code, content};
 /// Publishes version 1 with three chunks. Returns the seal of an update that changes only the second.
 async fn prepare_update(member: &Member) -> wire::SealRequest {
     let mut bytes = content(2 * CHUNK + 5);
-    assert!(matches!(member.seal(member.store(1, &bytes).await).await, Outcome::Published(_)));
+    member.publish(member.store(1, &bytes).await).await;
     assert!(member.manifest(1).await.unwrap().shares_chunks);
     bytes[CHUNK] ^= 1;
     let mut request = member.store(2, &bytes).await;

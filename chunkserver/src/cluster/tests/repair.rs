@@ -5,7 +5,6 @@ use common::ids::{AttemptId, ClusterUploadSeq, Generation, ReplicaId, VersionId}
 use dbfs_tests::eventually;
 use prost::bytes::Bytes;
 use proto::bulk::grant::{self, Grant};
-use proto::files::v1::seal_reply::Outcome;
 use proto::nodes::v1::{HeartbeatRequest, InventoryRequest, LeaseCopiesRequest, PlannedCopy};
 use proto::registry::v1::{ClusterOrder, RepairOrder, cluster_order::Order};
 
@@ -21,7 +20,7 @@ async fn chunks_that_the_queue_has_missed_are_found() {
     let member = Member::start().await;
     let request = member.store(1, b"on one node").await;
     let attempt = AttemptId::try_from(request.receipts[0].attempt.as_ref()).unwrap();
-    assert!(matches!(member.seal(request).await, Outcome::Published(_)));
+    member.publish(request).await;
     let leadership = member.cluster.require_leadership().unwrap();
     let missing = || leadership.repairs.count_known();
     eventually("the chunk is under-replicated", async || missing() == 1).await;
@@ -43,7 +42,7 @@ async fn order(member: &Member, repair: RepairOrder) {
 async fn lease_a_copy(member: &Member) -> PlannedCopy {
     let request = member.store(1, b"damaged").await;
     let first = ReplicaId::first(AttemptId::try_from(request.receipts[0].attempt.as_ref()).unwrap());
-    assert!(matches!(member.seal(request).await, Outcome::Published(_)));
+    member.publish(request).await;
     let (cluster, beat) = (&member.cluster, member.heartbeat_request(&[DISK], &[]));
     let damaged = id_list::encode([first.to_bytes()]);
     suspect_copies(cluster, &cluster.require_leadership().unwrap(), beat.node_id, &damaged).await.unwrap();
@@ -120,9 +119,8 @@ async fn start_compared() -> Member {
     let member = Member::start().await;
     member.names.set_copies(1);
     member.send_heartbeat().await;
-    let HeartbeatRequest { cluster_id, node_id, incarnation, .. } = member.heartbeat_request(&[DISK], &[]);
     let disk_ids = id_list::encode([*DISK.bytes()]);
-    let request = InventoryRequest { cluster_id, node_id, incarnation, disk_ids, complete: true, ..Default::default() };
+    let request = InventoryRequest { disk_ids, complete: true, ..member.inventory_request() };
     member.nodes().report_inventory(request).await.unwrap();
     member
 }
@@ -149,7 +147,7 @@ async fn unrecorded_copy_is_dropped_only_if_the_recorded_one_is_intact() {
     for (upload, is_intact) in [(1, false), (2, true)] {
         let request = member.store(upload, b"stored twice").await;
         let receipt = request.receipts[0].clone();
-        assert!(matches!(member.seal(request).await, Outcome::Published(_)));
+        member.publish(request).await;
         let attempt = AttemptId::try_from(receipt.attempt.as_ref()).unwrap();
         let unrecorded = ReplicaId::new(attempt, Generation::new(99));
         let items = [(unrecorded, ClusterUploadSeq::new(receipt.upload_number), VersionId::new(receipt.version))];

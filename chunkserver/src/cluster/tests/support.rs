@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use common::digest::ChunkHasher;
 use common::error::Kind;
-use common::ids::{ClusterId, ClusterUploadSeq, DiskId, KeyId, NodeId, ReplicaId, VersionId};
+use common::ids::{AttemptId, ClusterId, ClusterUploadSeq, DiskId, KeyId, NodeId, ReplicaId, VersionId};
 use common::net::Network;
 use common::random::Random;
 use common::shutdown::Shutdown;
@@ -282,6 +282,22 @@ impl Member {
         self.files.clone().seal(request).await.unwrap().into_inner().outcome.unwrap()
     }
 
+    /// Seals `request`, which must then be published.
+    pub(super) async fn publish(&self, request: wire::SealRequest) {
+        let outcome = self.seal(request).await;
+        assert!(matches!(outcome, wire::seal_reply::Outcome::Published(_)), "{outcome:?}");
+    }
+
+    /// An inventory of this node, without a disk or items.
+    pub(super) fn inventory_request(&self) -> nodes::InventoryRequest {
+        nodes::InventoryRequest {
+            cluster_id: self.cluster_id().bytes().to_vec().into(),
+            node_id: self.cluster.node_id().get(),
+            incarnation: self.cluster.incarnation.to_vec().into(),
+            ..nodes::InventoryRequest::default()
+        }
+    }
+
     pub(super) async fn manifest(&self, version: u64) -> Result<wire::GetManifestReply, tonic::Status> {
         let request = self.names.manifest_request(self.cluster_id(), version);
         self.files.clone().get_manifest(request).await.map(tonic::Response::into_inner)
@@ -304,8 +320,6 @@ impl Member {
 
     pub(super) async fn inventory(&self, items: &[(ReplicaId, ClusterUploadSeq, VersionId)]) -> nodes::InventoryReply {
         let request = nodes::InventoryRequest {
-            cluster_id: self.cluster_id().bytes().to_vec().into(),
-            node_id: self.cluster.node_id().get(),
             disk_id: DISK.bytes().to_vec().into(),
             items: items
                 .iter()
@@ -316,8 +330,7 @@ impl Member {
                     ..nodes::InventoryItem::default()
                 })
                 .collect(),
-            incarnation: self.cluster.incarnation.to_vec().into(),
-            ..nodes::InventoryRequest::default()
+            ..self.inventory_request()
         };
         self.nodes.clone().report_inventory(request).await.unwrap().into_inner()
     }
@@ -337,6 +350,10 @@ pub(super) fn keys(reply: &nodes::HeartbeatReply) -> DataPlaneKeys {
 /// Returns `length` bytes of test content.
 pub(super) fn content(length: usize) -> Vec<u8> {
     (0..length).map(|at| (at * 7 % 253) as u8).collect()
+}
+
+pub(super) fn attempt(receipt: &wire::ChunkReceipt) -> AttemptId {
+    AttemptId::try_from(receipt.attempt.as_ref()).unwrap()
 }
 
 /// Returns the kind and the code of an error.

@@ -298,10 +298,7 @@ fn seal_that_references_a_marked_chunk_keeps_it_live() {
 fn a_seal_that_names_a_doomed_chunk_is_refused() {
     let mut log = Log::with_nodes(2);
     log.open_and_seal(1, &[1]);
-    log.record_outcome(1, false);
-    log.mark(1, 10);
-    log.now += 100;
-    log.doom(&[1]);
+    log.refuse_and_doom(1, &[1]);
     assert_eq!(log.open_and_seal(2, &[1]), need_chunks(&[0]));
 }
 
@@ -399,10 +396,7 @@ fn replica_report_affects_only_its_generation() {
     let suspect = |replicas| C::SuspectReplicas(wire::SuspectReplicas { node_id: 1, replicas });
     assert_eq!(log.apply(suspect(vec![replica_bytes(1)])), Reply::Rows(1));
     assert_eq!(copies(&log)[..2], [ReplicaRow { state: Replica::Suspect, ..first }, second]);
-    log.record_outcome(1, false);
-    log.mark(1, 10);
-    log.now += 100;
-    log.doom(&[1]);
+    log.refuse_and_doom(1, &[1]);
     log.now += 100;
     assert_eq!(log.drop_orders(1), [first.id(), second.id()]);
     log.report_dropped(1, &[1]);

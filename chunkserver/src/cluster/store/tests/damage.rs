@@ -99,14 +99,9 @@ fn read_everything(connection: &Connection) -> rusqlite::Result<()> {
 }
 
 fn columns(connection: &Connection, of: &str) -> Vec<(String, String)> {
-    let mut statement = connection
-        .prepare(
-            "SELECT m.name, c.name FROM sqlite_schema m JOIN pragma_table_info(m.name) c
-             WHERE m.type = 'table' AND m.name NOT LIKE 'consensus%' AND c.type = ?1 ORDER BY 1, 2",
-        )
-        .unwrap();
-    let rows = statement.query_map([of], |row| Ok((row.get(0)?, row.get(1)?)));
-    rows.unwrap().collect::<rusqlite::Result<_>>().unwrap()
+    let query = "SELECT m.name, c.name FROM sqlite_schema m JOIN pragma_table_info(m.name) c
+                 WHERE m.type = 'table' AND m.name NOT LIKE 'consensus%' AND c.type = ?1 ORDER BY 1, 2";
+    raft_server::row::all(connection, query, [of]).unwrap()
 }
 
 fn assert_damage_detected(log: &Log, table: &str, column: &str, value: &str) {

@@ -62,10 +62,7 @@ fn replicas_of_a_gone_node_are_forgotten_in_batches() {
     let mut log = Log::with_nodes(2);
     log.open_and_seal(1, &[1, 2, 3]);
     log.open_and_seal(2, &[4]);
-    log.record_outcome(2, false);
-    log.mark(2, 10);
-    log.now += 100;
-    log.doom(&[4]);
+    log.refuse_and_doom(2, &[4]);
     log.report_dropped(1, &[4]);
     assert_eq!(forget(&mut log, 2, 10), wire::ReclaimedReply::default(), "the node is not gone yet");
     log.move_node(2, wire::NodeMove::Suspect);

@@ -124,6 +124,14 @@ impl Log {
         }))
     }
 
+    /// Refuses `version`, marks its chunks, and dooms `attempts` at the end of the undo window.
+    pub(super) fn refuse_and_doom(&mut self, version: u64, attempts: &[u64]) {
+        self.record_outcome(version, false);
+        self.mark(version, 10);
+        self.now += 100;
+        self.doom(attempts);
+    }
+
     /// Reports the first generation of these attempts as dropped.
     pub(super) fn report_dropped(&mut self, node: u64, attempts: &[u64]) -> ReclaimedReply {
         self.apply_reclaim(C::ChunksDropped(wire::ChunksDropped {

@@ -91,12 +91,8 @@ pub(super) fn execute(log: &mut Log, released: &mut u64, step: Step) {
 
 /// Returns the sealed, published and trashed versions, read directly from the table.
 fn retained_versions(log: &Log) -> Vec<(u32, u32)> {
-    let mut query = log
-        .connection
-        .prepare("SELECT version, chunk_count FROM versions WHERE state IN (1, 2, 4) ORDER BY version")
-        .unwrap();
-    let rows = query.query_map([], |row| Ok((row.get(0)?, row.get(1)?))).unwrap();
-    rows.map(Result::unwrap).collect()
+    let query = "SELECT version, chunk_count FROM versions WHERE state IN (1, 2, 4) ORDER BY version";
+    raft_server::row::all(&log.connection, query, []).unwrap()
 }
 
 /// One command marks many versions, up to its chunk limit. The next command continues from that point.

@@ -110,10 +110,7 @@ fn surplus_copy_of_a_doomed_chunk_is_dropped_even_if_it_is_the_last() {
     let third = begin(&mut log, 3, 1);
     end(&mut log, 3, copy(1, third), true);
     assert_eq!(drop_surplus(&mut log, 3, copy(1, third)), Reply::Rows(1));
-    log.record_outcome(1, false);
-    log.mark(1, 10);
-    log.now += 100;
-    log.doom(&[1]);
+    log.refuse_and_doom(1, &[1]);
     for node in [1, 2] {
         log.move_node(node, wire::NodeMove::Suspect);
         log.move_node(node, wire::NodeMove::Die);
@@ -218,10 +215,7 @@ fn unreferenced_chunk_is_not_copied_and_its_copies_are_dropped() {
     let mut log = Log::with_nodes(3);
     log.open_and_seal(1, &[1]);
     let generation = begin(&mut log, 3, 1);
-    log.record_outcome(1, false);
-    log.mark(1, 10);
-    log.now += 100;
-    log.doom(&[1]);
+    log.refuse_and_doom(1, &[1]);
     assert_eq!(begin(&mut log, 3, 1), 0);
     end(&mut log, 3, copy(1, generation), true);
     assert_eq!(copies(&log, 1), [1, 2, 3].map(|disk| (disk, Replica::Leaving)));
