@@ -152,9 +152,9 @@ async fn names_that_the_end_of_a_page_can_skip_are_listed_alone() {
 
 #[tokio::test]
 async fn key_is_listed_whole_although_longer_keys_fill_its_page() {
-    let crowded = || ("prefix=a&", truncated("a:2! a-1:1! a-2:1! a-3:1!").replace("<VersionId>2", "<VersionId>null"));
+    let full_page = || ("prefix=a&", truncated("a:2! a-1:1! a-2:1! a-3:1!").replace("<VersionId>2", "<VersionId>null"));
     for (history, expected) in [("a:3! a:1", "3 null 1"), ("", "null")] {
-        let source = open(vec![crowded(), ("prefix=a.versions&", page(history))]).await;
+        let source = open(vec![full_page(), ("prefix=a.versions&", page(history))]).await;
         let ids = source.list_key("a").map_ok(|entry| entry.id_text().to_owned());
         assert_eq!(ids.try_collect::<Vec<_>>().await.unwrap().join(" "), expected);
     }
