@@ -7,12 +7,11 @@ use common::error::Kind;
 use common::ids::{ClusterId, NodeId};
 use common::random::Random;
 use common::time::Clock;
-use consensus::{Group, Member};
+use consensus::{Group, Member, Query};
 use parking_lot::{Mutex, RwLock};
 use proto::error::{ErrorCode, RpcError};
 use raft_server::backup::exports::Exports;
 use raft_server::group_error::group_error;
-use rusqlite::Connection;
 use server::admission::Admission;
 use server::background::PeriodicLoop;
 use server::dispatch::{Dispatcher, QuorumCheck};
@@ -188,38 +187,22 @@ impl Cluster {
     }
 
     /// Runs `query` on the locally applied state.
-    pub(crate) async fn read_local<T, F>(&self, query: F) -> Result<T, RpcError>
-    where
-        T: Send + 'static,
-        F: FnOnce(&Connection) -> rusqlite::Result<T> + Send + 'static,
-    {
+    pub(crate) async fn read_local<T: Send + 'static>(&self, query: impl Query<T>) -> Result<T, RpcError> {
         self.group.read_local(query).await.map_err(|error| group_error(&error))
     }
 
     /// Like [`Cluster::read_local`], but for a query that reads many rows. The query does not block short queries.
-    pub(crate) async fn scan_local<T, F>(&self, query: F) -> Result<T, RpcError>
-    where
-        T: Send + 'static,
-        F: FnOnce(&Connection) -> rusqlite::Result<T> + Send + 'static,
-    {
+    pub(crate) async fn scan_local<T: Send + 'static>(&self, query: impl Query<T>) -> Result<T, RpcError> {
         self.group.scan_local(query).await.map_err(|error| group_error(&error))
     }
 
     /// Runs `query` as a linearizable read: it sees everything that was acknowledged anywhere before this call.
-    pub(crate) async fn read<T, F>(&self, query: F) -> Result<T, RpcError>
-    where
-        T: Send + 'static,
-        F: FnOnce(&Connection) -> rusqlite::Result<T> + Send + 'static,
-    {
+    pub(crate) async fn read<T: Send + 'static>(&self, query: impl Query<T>) -> Result<T, RpcError> {
         self.group.read(query).await.map_err(|error| group_error(&error))
     }
 
     /// Like [`Cluster::read`], but for a query that reads many rows.
-    pub(crate) async fn scan<T, F>(&self, query: F) -> Result<T, RpcError>
-    where
-        T: Send + 'static,
-        F: FnOnce(&Connection) -> rusqlite::Result<T> + Send + 'static,
-    {
+    pub(crate) async fn scan<T: Send + 'static>(&self, query: impl Query<T>) -> Result<T, RpcError> {
         self.group.scan(query).await.map_err(|error| group_error(&error))
     }
 }

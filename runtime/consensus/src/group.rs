@@ -5,7 +5,7 @@ mod divergences;
 mod loops;
 mod order_execution;
 mod peer_requests;
-mod queries;
+pub(crate) mod queries;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -75,6 +75,7 @@ pub mod rebuild;
 pub use cluster_time::TimeEstimate;
 pub use error::Error;
 pub use figures::GroupFigures;
+pub use group::queries::Query;
 pub use group::{ExportedState, Group};
 pub use hosted::{HostedGroups, Hosting};
 pub use machine::{CommandContext, DivergenceContext, FeatureLevel, Machine, RebuildContext, SpaceUse};

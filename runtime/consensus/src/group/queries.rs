@@ -13,6 +13,11 @@ use crate::machine::Machine;
 use crate::simulation::{self, Bug};
 use crate::state::{AnyQuery, AnyResult, QueryKind};
 
+/// A function that reads the tables, on whichever thread runs it.
+pub trait Query<T>: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static {}
+
+impl<T, F: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static> Query<T> for F {}
+
 /// The commands that a query is guaranteed to see.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Freshness {
@@ -41,30 +46,18 @@ impl<M: Machine> Group<M> {
     ///
     /// # Errors
     /// [`Error::Retry`] if there is no quorum or no leader, [`Error::Busy`], [`Error::Query`].
-    pub fn read<T, F>(&self, query: F) -> BoxFuture<'_, Result<T, Error>>
-    where
-        T: Send + 'static,
-        F: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static,
-    {
+    pub fn read<T: Send + 'static>(&self, query: impl Query<T>) -> BoxFuture<'_, Result<T, Error>> {
         self.query(Freshness::Linearizable, QueryKind::Rows, query)
     }
 
     /// Like [`Group::read`], but for a query that reads many rows. Scans have their own concurrency limit, so that they
     /// do not delay short queries.
-    pub fn scan<T, F>(&self, query: F) -> BoxFuture<'_, Result<T, Error>>
-    where
-        T: Send + 'static,
-        F: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static,
-    {
+    pub fn scan<T: Send + 'static>(&self, query: impl Query<T>) -> BoxFuture<'_, Result<T, Error>> {
         self.query(Freshness::Linearizable, QueryKind::Scan, query)
     }
 
     /// Like [`Group::read_local`], but for a query that reads many rows.
-    pub fn scan_local<T, F>(&self, query: F) -> BoxFuture<'_, Result<T, Error>>
-    where
-        T: Send + 'static,
-        F: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static,
-    {
+    pub fn scan_local<T: Send + 'static>(&self, query: impl Query<T>) -> BoxFuture<'_, Result<T, Error>> {
         self.query(Freshness::Applied, QueryKind::Scan, query)
     }
 
@@ -91,22 +84,14 @@ impl<M: Machine> Group<M> {
     ///
     /// # Errors
     /// [`Error::Busy`], [`Error::Query`].
-    pub fn read_local<T, F>(&self, query: F) -> BoxFuture<'_, Result<T, Error>>
-    where
-        T: Send + 'static,
-        F: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static,
-    {
+    pub fn read_local<T: Send + 'static>(&self, query: impl Query<T>) -> BoxFuture<'_, Result<T, Error>> {
         self.query(Freshness::Applied, QueryKind::Rows, query)
     }
 
     /// Runs `query` on tables that may lack the entries applied in the last few milliseconds. Use it only if the caller
     /// checks the result again before acting on it. The query sees everything that an earlier query saw, and seldom
     /// waits for the applying thread.
-    pub fn read_lagging<T, F>(&self, query: F) -> BoxFuture<'_, Result<T, Error>>
-    where
-        T: Send + 'static,
-        F: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static,
-    {
+    pub fn read_lagging<T: Send + 'static>(&self, query: impl Query<T>) -> BoxFuture<'_, Result<T, Error>> {
         self.query(Freshness::Lagging, QueryKind::Rows, query)
     }
 
@@ -124,11 +109,12 @@ impl<M: Machine> Group<M> {
         Some((last.term, LogIndex::new(last.index)))
     }
 
-    fn query<T, F>(&self, freshness: Freshness, kind: QueryKind, query: F) -> BoxFuture<'_, Result<T, Error>>
-    where
-        T: Send + 'static,
-        F: FnOnce(&rusqlite::Connection) -> rusqlite::Result<T> + Send + 'static,
-    {
+    fn query<T: Send + 'static>(
+        &self,
+        freshness: Freshness,
+        kind: QueryKind,
+        query: impl Query<T>,
+    ) -> BoxFuture<'_, Result<T, Error>> {
         let query: AnyQuery = Box::new(|tables| Ok(Box::new(query(tables)?)));
         let typed = |result: AnyResult| *result.downcast().expect("the query has returned this type");
         Box::pin(self.run_query(freshness, kind, query).map_ok(typed))
