@@ -53,6 +53,7 @@ pub struct Target {
 #[derive(Clone)]
 pub struct Dialer(Arc<Inner>);
 
+#[derive(Clone)]
 struct Inner {
     network: Network,
     tls: Reloadable<ClientConfig>,
@@ -93,15 +94,7 @@ impl Dialer {
     /// The same dialer with other deadlines.
     #[must_use]
     pub fn with_deadlines(&self, deadlines: Deadlines) -> Self {
-        Self(Arc::new(Inner {
-            network: self.0.network.clone(),
-            tls: self.0.tls.clone(),
-            name: self.0.name.clone(),
-            role: self.0.role.clone(),
-            hello: self.0.hello.clone(),
-            clock: self.0.clock.clone(),
-            deadlines,
-        }))
+        Self(Arc::new(Inner { deadlines, ..Inner::clone(&self.0) }))
     }
 
     /// Connects, within the deadline.

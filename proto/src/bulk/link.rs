@@ -147,10 +147,6 @@ impl Link {
         state.last_broken = Some(known.since);
     }
 
-    fn received(&self) -> u64 {
-        self.received.load(Ordering::Relaxed)
-    }
-
     fn error(&self) -> Error {
         let source = io::Error::new(ErrorKind::TimedOut, "it does not answer new connections");
         Error::Connect { node: self.node, address: self.address.clone(), source }
@@ -171,11 +167,11 @@ pub(super) async fn watch(link: Option<&Arc<Link>>, before_check: impl Fn()) -> 
     };
     let clock = &link.clock;
     loop {
-        let received = link.received();
+        let received = link.received_bytes();
         let silent_since = clock.now();
         clock.sleep(SILENCE_MAX).await;
         before_check();
-        while link.received() == received {
+        while link.received_bytes() == received {
             let is_long = clock.now().since(silent_since) >= BROKEN_SILENCE_MAX;
             if is_long && link.outage().is_some() {
                 return link.error();
@@ -193,12 +189,12 @@ async fn probe_until_reachable(link: Weak<Link>) {
     while let Some(link) = link.upgrade() {
         let clock = &link.clock;
         let began = clock.now();
-        let received = link.received();
+        let received = link.received_bytes();
         let has_failed = (link.probe)().await.is_err_and(|error| is_unreachable(&error));
         failures = if has_failed { failures + 1 } else { 0 };
         if !has_failed {
             link.record_contact();
-        } else if link.received() == received || failures >= FAILED_PROBES_MAX {
+        } else if link.received_bytes() == received || failures >= FAILED_PROBES_MAX {
             link.record_outage(began);
         }
         clock.sleep(PROBE_PAUSE).await;
@@ -236,7 +232,7 @@ mod tests {
             let link = Link::new(node, String::new(), Clock::real(), probe);
             let slow = Error::Timeout { node, what: "answer a new connection", limit: Duration::ZERO };
             link.connect::<()>(Box::pin(async { Err(slow) })).await.unwrap_err();
-            while link.received() == 0 && link.outage().is_none() {
+            while link.received_bytes() == 0 && link.outage().is_none() {
                 tokio::task::yield_now().await;
             }
             assert_eq!(link.outage().is_some(), is_broken, "{kind}");
