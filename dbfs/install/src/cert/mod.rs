@@ -19,6 +19,7 @@ use serde_json::json;
 use crate::local::layout::installation_dir;
 use crate::local::provision::create_private;
 use crate::machine::local::LocalMachine;
+use crate::text_file;
 use identity::CaDirectory;
 
 /// Manages the CA and the server certificates.
@@ -145,8 +146,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         }
         Verb::Fingerprint { file } => {
             let file = file.map_or_else(|| find_own_ca(context), Ok)?;
-            let pem = common::text::read(&file);
-            let pem = pem.map_err(|error| Failure::local("cannot read", &file, &error))?;
+            let pem = text_file::read(&file)?;
             let fingerprint = fingerprint(&pem)?;
             console.answer(&identity::ca_json(&file, &fingerprint), || fingerprint.clone())
         }

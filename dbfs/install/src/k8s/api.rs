@@ -22,6 +22,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 
 use super::object::text;
+use crate::text_file;
 
 /// The API groups.
 pub(super) const CORE: &str = "/api/v1";
@@ -176,6 +177,6 @@ impl<'a> Api<'a> {
 }
 
 fn read(file: &Path) -> Result<String, Failure> {
-    let content = common::text::read(file).map_err(|error| Failure::local("cannot read", file, &error))?;
+    let content = text_file::read(file)?;
     Ok(content.trim().to_owned())
 }

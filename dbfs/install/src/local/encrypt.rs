@@ -71,7 +71,7 @@ fn with_key(file: &Path, key: &Path, is_named: bool) -> Result<Option<String>, F
         Failure::of(ErrorCode::Config, format!("cannot add the key file to {}: {reason}", file.display()))
             .hint("set encryption.key_file in that file, and start without --encrypt")
     };
-    let text = common::text::read(file).map_err(|error| Failure::local("cannot read", file, &error))?;
+    let text = text_file::read(file)?;
     let present = common::config::parse::<Config>(&text).map_err(|reason| refuse(&reason))?.encryption;
     if present.is_set() {
         let is_other = is_named && present != KeySource::from_file(key);

@@ -14,6 +14,7 @@ use super::launch::{ExitedProcess, LocalProcesses};
 use super::layout::{Cluster, InstallationDir, Kind, Plan, Process, voters};
 use super::probe::check_ready;
 use super::start_status::{Row, StartStatus};
+use crate::text_file;
 
 /// The longest wait for readiness. After it, the start fails unless the installation can already serve requests.
 const READY_TIMEOUT: Duration = Duration::from_secs(90);
@@ -48,11 +49,7 @@ pub(crate) struct Readiness {
 /// The addresses and CA of the installation in `home`, and the administrator's password if its file can be read.
 pub(super) fn target(home: &InstallationDir, plan: &Plan) -> Result<(Target, Option<String>), Failure> {
     let ca = home.ca().join("ca.pem");
-    let target = Target {
-        supernodes: plan.seeds(),
-        ca_pem: common::text::read(&ca).map_err(|error| Failure::local("cannot read", &ca, &error))?,
-        profile: None,
-    };
+    let target = Target { supernodes: plan.seeds(), ca_pem: text_file::read(&ca)?, profile: None };
     common::private::check_private(&home.password_file())?;
     let password = common::text::Secret::read_file(&home.password_file()).ok();
     Ok((target, password.map(|password| password.text)))

@@ -29,7 +29,7 @@ pub(super) fn add_missing(context: &Context, home: &InstallationDir, mut plan: P
 fn add(context: &Context, home: &InstallationDir, plan: &Plan, name: &str) -> Result<Plan, Failure> {
     let file = home.config(name);
     let refuse = |reason: &str| Failure::of(ErrorCode::Config, format!("{}: {reason}", file.display()));
-    let text = common::text::read(&file).map_err(|error| Failure::local("cannot read", &file, &error))?;
+    let text = text_file::read(&file)?;
     let gateway = common::config::parse::<Config>(&text).map_err(|reason| refuse(&reason))?.gateway;
     let mut address = gateway.s3.listen;
     if address.is_empty() {

@@ -21,6 +21,7 @@ use super::data_dir::DataDir;
 use super::record::Record;
 use super::settings::Settings;
 use crate::local::provision::{create_private, write_if_changed};
+use crate::text_file;
 
 const OWN_INVITATION_LIFETIME: Duration = Duration::from_secs(600);
 
@@ -115,7 +116,7 @@ pub(super) async fn complete(
         return Err(Failure::of(ErrorCode::Start, format!("the cluster {} has no leader yet", record.cluster)));
     }
     let file = data.home.ca().join("ca.key");
-    let keys = common::text::read(&file).map_err(|error| Failure::local("cannot read", &file, &error))?;
+    let keys = text_file::read(&file)?;
     client.set_authority(&record.ca_pem, &keys).await?;
     // The supernodes would refuse a second join, because the machine is running.
     if report.machines.iter().all(|machine| machine.name != record.name) {

@@ -233,7 +233,7 @@ impl<'a> DiskChange<'a> {
             return Err(failure.hint("add another one first, or drain the node"));
         }
         store.validate().map_err(|error| Failure::of(ErrorCode::Config, error.to_string()))?;
-        let text = common::text::read(file).map_err(|error| Failure::local("cannot read", file, &error))?;
+        let text = text_file::read(file)?;
         disk_list::edit(&text, &self.node.store.directories, &store.directories).ok_or_else(|| {
             let failure =
                 Failure::of(ErrorCode::Config, format!("cannot change store.directories in {}", file.display()));

@@ -8,7 +8,7 @@ mod plan;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use cli::context::Context;
 use cli::output::failure::Failure;
@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 use super::api::{APPS, Api, CORE, SERVERS, ServiceAccount};
 use crate::encryption::key_file;
 use crate::local::provision::create_private;
+use crate::text_file;
 use plan::{Namespace, RECORD};
 use release::{Purpose, Release, Secret};
 
@@ -42,7 +43,7 @@ pub(super) struct InitArgs {
 }
 
 pub(super) async fn run(context: &Context, args: InitArgs) -> Result<(), Failure> {
-    let release: Release = common::config::parse(&read(&args.release)?)
+    let release: Release = common::config::parse(&text_file::read(&args.release)?)
         .map_err(|reason| Failure::usage(format!("{}: {reason}", args.release.display())))?;
     if let Some(file) = &args.config {
         role::config::load(file, &context.environment, &[])?;
@@ -116,14 +117,10 @@ fn generate(secret: &Secret) -> Result<BTreeMap<&'static str, String>, Failure> 
         }
         Purpose::MasterKey => {
             key_file::create(&path)?;
-            [("master.key", read(&path)?)].into()
+            [("master.key", text_file::read(&path)?)].into()
         }
         Purpose::Admin | Purpose::Controller => [("password", cli::secret::generate(&path, &random)?)].into(),
         Purpose::Metrics => [("token", token())].into(),
         Purpose::KeySeed => [("key-seed", token())].into(),
     })
-}
-
-fn read(file: &Path) -> Result<String, Failure> {
-    common::text::read(file).map_err(|error| Failure::local("cannot read", file, &error))
 }
