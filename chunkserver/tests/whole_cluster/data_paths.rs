@@ -7,10 +7,10 @@ use dbfs_tests::eventually;
 use dbfs_tests::simulated_disk::Faults;
 use proto::bulk::error::Error;
 use proto::error::ErrorCode;
-use proto::files::v1::{ChunkPlan, seal_reply::Outcome};
+use proto::files::v1::ChunkPlan;
 use proto::names::v1::NodeStatus;
 
-use super::installation::{CHUNK, Installation, content, shorten_dead_after};
+use super::installation::{CHUNK, Installation, content, published, shorten_dead_after};
 
 fn status(installation: &Installation, node: usize) -> NodeStatus {
     let nodes = installation.names.received(|received| received.status.clone().unwrap().nodes);
@@ -81,7 +81,7 @@ async fn idle_cluster_finds_a_blocked_data_port_and_replaces_its_replicas() {
     let installation = Installation::start_with(shorten_dead_after).await;
     let [first, second, blocked] = ids(&installation);
     let mut request = installation.send_to_all_nodes(1, &content(1, 9 * CHUNK)).await;
-    assert!(matches!(installation.seal_from_copies(1, &mut request).await, Outcome::Published(_)));
+    published(installation.seal_from_copies(1, &mut request).await);
 
     cut(&installation, 0, 2);
     cut(&installation, 1, 2);
@@ -105,7 +105,7 @@ async fn stalled_disk_fails_its_put_early_and_is_read_last() {
     let (installation, disks) = Installation::start_on_simulated_disks(Span::seconds(3600), |_| {}).await;
     let [stalled, other, _] = ids(&installation);
     let mut request = installation.send_to_all_nodes(1, &content(1, 18 * CHUNK)).await;
-    assert!(matches!(installation.seal_from_copies(1, &mut request).await, Outcome::Published(_)));
+    published(installation.seal_from_copies(1, &mut request).await);
     let plans = [plan_for(&installation, [other, stalled]).await, plan_for(&installation, [stalled, other]).await];
 
     disks[..2].iter().for_each(|disk| disk.set_faults(Faults { calls_hanging: 0..u64::MAX, ..Faults::default() }));

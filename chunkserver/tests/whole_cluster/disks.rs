@@ -4,10 +4,9 @@
 use chunkstore::config::StoreConfig;
 use common::units::Span;
 use dbfs_tests::simulated_disk::Faults;
-use proto::files::v1::seal_reply::Outcome;
 use proto::names::v1::{DiskStatus, NodeState};
 
-use super::installation::{CHUNK, Installation, content, shorten_dead_after, shorten_drop_delay};
+use super::installation::{CHUNK, Installation, content, published, shorten_dead_after, shorten_drop_delay};
 use super::repair::wait_for_readable_copies;
 
 async fn assert_survives_disk_fault(faults: Faults, disk_hang_after: Span) {
@@ -19,7 +18,7 @@ async fn assert_survives_disk_fault(faults: Faults, disk_hang_after: Span) {
     let sent = content(1, 30 * CHUNK);
     // With these short deadlines, nodes on a busy machine may become suspect, and their chunks are then sent again.
     let mut request = installation.send_to_all_nodes(1, &sent).await;
-    assert!(matches!(installation.seal_from_copies(1, &mut request).await, Outcome::Published(_)));
+    published(installation.seal_from_copies(1, &mut request).await);
     // Use the disks of the leader's node, which must remain the leader.
     let (leader, id) = (installation.leader(), installation.leader_id());
     let [failing, other] = [0, 1].map(|disk| &disks[leader * 2 + disk]);
@@ -44,7 +43,7 @@ async fn assert_survives_disk_fault(faults: Faults, disk_hang_after: Span) {
     wait_for_readable_copies(&installation, leader, &sent, async |_| {}).await;
     assert!(copies(other.name()) >= before && is_failing());
     let sent = content(2, 9 * CHUNK);
-    assert!(matches!(installation.seal(&installation.send(2, &sent).await).await, Outcome::Published(_)));
+    installation.upload(2, &sent).await;
     assert!(installation.read(leader, 2).await == sent);
 
     failing.set_faults(Faults::default());

@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use proto::files::v1::ChunkLocation;
-use proto::files::v1::seal_reply::Outcome;
 use proto::names::v1::{DiskStatus, NodeState, NodeStatus, NodeVerb};
 use proto::registry::v1::NodeOrder;
 
-use super::installation::{CHUNK, Installation, content, shorten_drop_delay};
+use super::installation::{CHUNK, Installation, content, published, shorten_drop_delay};
 
 /// The last reported status of the node `id`.
 fn status(installation: &Installation, id: u64) -> Option<NodeStatus> {
@@ -31,7 +30,7 @@ async fn the_leader_is_drained_switched_off_and_retired() {
     let mut installation = Installation::start_with(shorten_drop_delay).await;
     let sent = content(1, 12 * CHUNK + 9);
     let request = installation.send_to_all_nodes(1, &sent).await;
-    assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));
+    published(installation.seal(&request).await);
     // This upload has begun before the drain and ends after it.
     let late = content(2, 6 * CHUNK);
     let mut late_request = installation.send_to_all_nodes(2, &late).await;
@@ -47,7 +46,7 @@ async fn the_leader_is_drained_switched_off_and_retired() {
     installation.stop_node(leader).await;
 
     let other = (leader + 1) % 3;
-    assert!(matches!(installation.seal_from_copies(2, &mut late_request).await, Outcome::Published(_)));
+    published(installation.seal_from_copies(2, &mut late_request).await);
     for (version, bytes) in [(1, &sent), (2, &late)] {
         let chunks = installation.manifest(other, version).await.unwrap().chunks;
         for chunk in &chunks {
@@ -70,8 +69,7 @@ async fn the_leader_is_drained_switched_off_and_retired() {
 async fn a_disk_is_emptied_and_used_again() {
     let installation = Installation::start_with(shorten_drop_delay).await;
     let sent = content(1, 5 * CHUNK);
-    let request = installation.send(1, &sent).await;
-    assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));
+    installation.upload(1, &sent).await;
     let holders = |chunks: &[ChunkLocation]| -> BTreeSet<u64> {
         let replicas = chunks.iter().flat_map(|chunk| &chunk.replicas);
         replicas.map(|replica| replica.node_id).collect()

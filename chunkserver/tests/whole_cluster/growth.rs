@@ -1,23 +1,13 @@
 //! Tests a cluster with `durability: automatic` at each of its sizes.
 
-use proto::files::v1::SealRequest;
-use proto::files::v1::seal_reply::Outcome;
 use proto::names::v1::{ClusterStatus, NodeState, NodeVerb};
 use proto::registry::v1::{NodeOrder, cluster_order::Order};
 
-use super::installation::{CHUNK, Installation, content};
+use super::installation::{CHUNK, Installation, content, published};
 use super::status::{order, status};
 
-/// Returns the number of copies in the receipt.
-async fn seal(installation: &Installation, request: &SealRequest) -> u32 {
-    match installation.seal(request).await {
-        Outcome::Published(published) => published.durability.unwrap().copies,
-        other => panic!("not published: {other:?}"),
-    }
-}
-
 async fn upload(installation: &Installation, upload: u64) -> u32 {
-    seal(installation, &installation.send(upload, &content(1, CHUNK)).await).await
+    installation.upload(upload, &content(1, CHUNK)).await.durability.unwrap().copies
 }
 
 fn count_voters(status: &ClusterStatus) -> u32 {
@@ -50,7 +40,7 @@ async fn cluster_grows_from_one_node_to_three_during_an_upload() {
 
     installation.start_node(2);
     installation.wait_for_live_nodes(3).await;
-    assert_eq!(seal(&installation, &unsealed).await, 1);
+    assert_eq!(published(installation.seal(&unsealed).await).durability.unwrap().copies, 1);
     wait_until_complete(&installation, 3, 6).await;
     installation.eventually("full durability", || !status(&installation).durability.unwrap().reduced).await;
 }

@@ -438,6 +438,12 @@ impl Installation {
         reply.await.unwrap().outcome.unwrap()
     }
 
+    /// Sends and seals `content`, which must then be published.
+    pub(crate) async fn upload(&self, upload: u64, content: &[u8]) -> wire::Published {
+        let request = self.send(upload, content).await;
+        published(self.seal(&request).await)
+    }
+
     /// Reads a chunk of an unsealed upload from any remaining replica. A client does this if it no longer has the
     /// source data.
     pub(crate) async fn read_back(&self, upload: u64, receipt: &wire::ChunkReceipt) -> Vec<u8> {
@@ -578,4 +584,11 @@ fn own_address() -> String {
 /// Content that differs between uploads.
 pub(crate) fn content(upload: u64, length: usize) -> Vec<u8> {
     (0..length).map(|at| ((at as u64 * 31 + upload * 17) % 251) as u8).collect()
+}
+
+pub(crate) fn published(outcome: Outcome) -> wire::Published {
+    match outcome {
+        Outcome::Published(published) => published,
+        other => panic!("{other:?}"),
+    }
 }

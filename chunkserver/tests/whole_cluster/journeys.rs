@@ -5,24 +5,15 @@ use std::time::Duration;
 use common::error::Kind;
 use common::units::Span;
 use dbfs_tests::eventually;
-use proto::files::v1::seal_reply::Outcome;
 use proto::nodes::v1::InventoryRequest;
 
-use super::installation::{CHUNK, Installation, content, shorten_drop_delay};
-
-fn published(outcome: Outcome) -> proto::files::v1::Published {
-    match outcome {
-        Outcome::Published(published) => published,
-        other => panic!("{other:?}"),
-    }
-}
+use super::installation::{CHUNK, Installation, content, published, shorten_drop_delay};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_file_is_on_two_nodes_and_every_member_knows_where() {
     let installation = Installation::start().await;
     let sent = content(1, 5 * CHUNK + 99);
-    let request = installation.send(1, &sent).await;
-    let published = published(installation.seal(&request).await);
+    let published = installation.upload(1, &sent).await;
     let durability = published.durability.unwrap();
     assert_eq!((durability.copies, durability.hosts, durability.zones), (2, 2, 2));
     assert!(!durability.reduced);
@@ -44,8 +35,7 @@ async fn a_file_is_on_two_nodes_and_every_member_knows_where() {
 async fn uploads_continue_after_leader_failover() {
     let mut installation = Installation::start().await;
     let done = content(1, 100);
-    let request = installation.send(1, &done).await;
-    published(installation.seal(&request).await);
+    installation.upload(1, &done).await;
     // This upload is in progress when the leader stops.
     let under_way = content(2, 4 * CHUNK);
     let mut begun = installation.send(2, &under_way).await;
@@ -56,8 +46,7 @@ async fn uploads_continue_after_leader_failover() {
     let reader = (leader + 1) % 3;
     assert!(installation.read(reader, 2).await == under_way);
     let fresh = content(3, 2 * CHUNK);
-    let request = installation.send(3, &fresh).await;
-    published(installation.seal(&request).await);
+    installation.upload(3, &fresh).await;
 
     installation.start_node(leader);
     installation.wait_for_live_nodes(3).await;
@@ -68,8 +57,7 @@ async fn uploads_continue_after_leader_failover() {
 async fn cluster_recovers_after_replies_to_the_leader_are_held_up() {
     let installation = Installation::start().await;
     let done = content(1, 2 * CHUNK);
-    let request = installation.send(1, &done).await;
-    published(installation.seal(&request).await);
+    installation.upload(1, &done).await;
     let leader = installation.leader();
     // The others receive the leader's heartbeats, so none of them starts an election.
     let others = || (0..3).filter(|node| *node != leader);
@@ -78,8 +66,7 @@ async fn cluster_recovers_after_replies_to_the_leader_are_held_up() {
     others().for_each(|node| installation.nodes[node].mute.release());
     installation.eventually("a leader to be elected", || (0..3).any(|node| installation.leads(node))).await;
     let sent = content(2, 3 * CHUNK);
-    let request = installation.send(2, &sent).await;
-    published(installation.seal(&request).await);
+    installation.upload(2, &sent).await;
     assert!(installation.read(leader, 2).await == sent);
 }
 
@@ -107,8 +94,7 @@ async fn deposed_leader_gives_no_definite_answers() {
         .eventually("a new leader", || !installation.leads(old) && others().any(|node| installation.leads(node)))
         .await;
     let sent = content(1, 2 * CHUNK);
-    let request = installation.send(1, &sent).await;
-    published(installation.seal(&request).await);
+    installation.upload(1, &sent).await;
     // `manifest` retries as long as the node answers with a transient error.
     let asking = installation.manifest(old, 1);
     let asked = installation.clock.timeout(Duration::from_secs(1), asking).await;
@@ -162,8 +148,7 @@ async fn only_released_versions_are_dropped_from_the_disks() {
     .await;
     let (gone, kept) = (content(1, 2 * CHUNK), content(2, 2 * CHUNK));
     for (upload, bytes) in [(1, &gone), (2, &kept)] {
-        let request = installation.send(upload, bytes).await;
-        published(installation.seal(&request).await);
+        installation.upload(upload, bytes).await;
     }
     let before = installation.manifest(0, 1).await.unwrap();
     installation.names.release(1);
@@ -192,8 +177,7 @@ async fn new_leader_finds_orphans_of_an_unfinished_upload() {
     })
     .await;
     let sent = content(1, 2 * CHUNK);
-    let request = installation.send(1, &sent).await;
-    published(installation.seal(&request).await);
+    installation.upload(1, &sent).await;
     installation.send_chunk(2, 0, &content(2, 100), None).await;
     let leader = installation.leader();
     installation.stop_node(leader).await;

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use common::error::Kind;
 use common::units::Span;
 use dbfs_tests::{eventually, transient};
-use proto::files::v1::{ChunkLocation, seal_reply::Outcome};
+use proto::files::v1::ChunkLocation;
 use proto::names::v1::NodeState;
 
-use super::installation::{CHUNK, Installation, content, shorten_dead_after, shorten_drop_delay};
+use super::installation::{CHUNK, Installation, content, published, shorten_dead_after, shorten_drop_delay};
 
 /// Waits until every chunk of the version has exactly two copies on live nodes, and returns the manifest's chunks.
 async fn wait_for_two_copies(installation: &Installation, node: usize, version: u64) -> Vec<ChunkLocation> {
@@ -41,7 +41,7 @@ async fn chunks_of_a_dead_node_are_repaired_and_surplus_is_dropped_on_its_return
     .await;
     let sent = content(1, 20 * CHUNK + 99);
     let request = installation.send_to_all_nodes(1, &sent).await;
-    assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));
+    published(installation.seal(&request).await);
     let leader = installation.leader();
     let (dead, alive) = ((leader + 1) % 3, (leader + 2) % 3);
     installation.stop_node(dead).await;
@@ -128,10 +128,7 @@ async fn copies_match_the_bucket_replication_factor() {
         installation.names.set_copies(wanted);
         let request = installation.send(upload, &sent).await;
         assert!(request.receipts.iter().all(|receipt| receipt.copies.len() == acknowledged));
-        let Outcome::Published(published) = installation.seal(&request).await else {
-            panic!("upload {upload} was not published");
-        };
-        let durability = published.durability.unwrap();
+        let durability = published(installation.seal(&request).await).durability.unwrap();
         assert_eq!((durability.copies as usize, durability.reduced), (acknowledged, wanted == 1));
         let chunks = wait_for_copies(found, &installation, 0, upload).await;
         assert!(chunks.iter().all(|chunk| chunk.copies_wanted == wanted));
@@ -162,8 +159,7 @@ async fn an_empty_disk_gets_its_share() {
     installation.stop_node(empty).await;
     installation.wait_for_live_nodes(2).await;
     let sent = content(1, 160 * CHUNK);
-    let request = installation.send(1, &sent).await;
-    assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));
+    installation.upload(1, &sent).await;
     installation.start_node(empty);
     installation.wait_for_live_nodes(3).await;
     let balance = || installation.names.received(|received| received.status.clone().unwrap().balance.unwrap());
@@ -194,7 +190,7 @@ async fn inventory_detects_lost_records_and_repairs_them() {
     let mut installation = Installation::start_with(|timings| timings.inventory_delay = Span::millis(50)).await;
     let sent = content(1, 9 * CHUNK);
     let request = installation.send_to_all_nodes(1, &sent).await;
-    assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));
+    published(installation.seal(&request).await);
     let node = (installation.leader() + 1) % 3;
     lose_records(&mut installation, node).await;
     wait_for_readable_copies(&installation, node, &sent, async |_| {}).await;
@@ -207,7 +203,7 @@ async fn missing_copy_reported_by_a_reader_is_repaired() {
     let mut installation = Installation::start_with(|timings| timings.inventory_delay = Span::seconds(3600)).await;
     let sent = content(1, 9 * CHUNK);
     let request = installation.send_to_all_nodes(1, &sent).await;
-    assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));
+    published(installation.seal(&request).await);
     let node = (installation.leader() + 1) % 3;
     lose_records(&mut installation, node).await;
     let report = async |grant| installation.report_copy(grant).await;

@@ -1,11 +1,10 @@
 //! Tests that the cluster reports misplaced chunks, unreadable chunks and blocked drains.
 
 use common::units::Span;
-use proto::files::v1::seal_reply::Outcome;
 use proto::names::v1::{ClusterStatus, NodeVerb, RepairStatus};
 use proto::registry::v1::{NodeOrder, RepairOrder, cluster_order::Order};
 
-use super::installation::{CHUNK, Installation, content};
+use super::installation::{CHUNK, Installation, content, published};
 
 const CHUNKS: u64 = 6;
 
@@ -29,8 +28,7 @@ async fn store_without(installation: &mut Installation, absent: usize) -> Vec<u8
     installation.stop_node(absent).await;
     installation.wait_for_live_nodes(2).await;
     let sent = content(1, CHUNKS as usize * CHUNK);
-    let request = installation.send(1, &sent).await;
-    assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));
+    installation.upload(1, &sent).await;
     installation.start_node(absent);
     installation.wait_for_live_nodes(3).await;
     sent
@@ -77,7 +75,7 @@ async fn emptied_disks_are_counted_before_repair_begins() {
     let leader = installation.leader();
     let sent = content(1, 40 * CHUNK);
     let request = installation.send_to_all_nodes(1, &sent).await;
-    assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));
+    published(installation.seal(&request).await);
     let (survivor, chunks) = (installation.leader_id(), installation.manifest(leader, 1).await.unwrap().chunks);
     let lost = chunks.iter().filter(|chunk| chunk.replicas.iter().all(|replica| replica.node_id != survivor)).count();
 
@@ -101,8 +99,7 @@ async fn emptied_disks_are_counted_before_repair_begins() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn blocked_drains_give_their_reason() {
     let installation = Installation::start().await;
-    let request = installation.send(1, &content(1, CHUNK)).await;
-    assert!(matches!(installation.seal(&request).await, Outcome::Published(_)));
+    installation.upload(1, &content(1, CHUNK)).await;
     let replicas = installation.locate(0, 1, 0).await.replicas;
     let replica = replicas.iter().find(|replica| replica.node_id != installation.leader_id()).unwrap();
     order(&installation, Order::Repair(RepairOrder { paused: Some(true), ..RepairOrder::default() })).await;

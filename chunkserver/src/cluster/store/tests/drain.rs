@@ -65,8 +65,7 @@ fn replicas_of_a_gone_node_are_forgotten_in_batches() {
     log.refuse_and_doom(2, &[4]);
     log.report_dropped(1, &[4]);
     assert_eq!(forget(&mut log, 2, 10), wire::ReclaimedReply::default(), "the node is not gone yet");
-    log.move_node(2, wire::NodeMove::Suspect);
-    log.move_node(2, wire::NodeMove::Die);
+    log.declare_dead(2);
     assert_eq!(log.move_node(2, wire::NodeMove::Leave), Some(Node::Gone));
     assert_eq!(log.counter(counter::SHORT_CHUNKS), 0);
     forget(&mut log, 2, 2);

@@ -68,6 +68,11 @@ impl Log {
         self.node_state(node)
     }
 
+    pub(super) fn declare_dead(&mut self, node: u64) {
+        self.move_node(node, wire::NodeMove::Suspect);
+        self.move_node(node, wire::NodeMove::Die);
+    }
+
     pub(super) fn node_state(&self, node: u64) -> Option<Node> {
         node::find(&self.connection, NodeId::new(node)).unwrap().map(|row| row.state)
     }
@@ -79,9 +84,12 @@ impl Log {
 
     /// Opens and seals `upload` with these attempts, on nodes 1 and 2.
     pub(super) fn open_and_seal(&mut self, upload: u64, attempts: &[u64]) -> Reply {
+        self.open_and_seal_with(2, upload, attempts.iter().map(|sequence| chunk(*sequence, &[1, 2])).collect())
+    }
+
+    pub(super) fn open_and_seal_with(&mut self, copies: u32, upload: u64, chunks: Vec<wire::SealedChunk>) -> Reply {
         let number = self.open(upload);
-        let chunks = attempts.iter().map(|sequence| chunk(*sequence, &[1, 2])).collect();
-        self.apply(seal(upload, number, chunks))
+        self.apply(seal_with_copies(copies, upload, number, chunks))
     }
 
     pub(super) fn record_outcome(&mut self, upload: u64, published: bool) -> Reply {

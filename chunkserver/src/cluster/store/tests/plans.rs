@@ -91,8 +91,7 @@ fn costs(size: u64) -> Vec<(&'static str, u64)> {
     log.open_and_seal(20_000, &[20_000]);
     let opened = 30_001;
     let number = super::log::number(&log.apply(open(opened, u64::MAX >> 1))).unwrap();
-    log.move_node(2, wire::NodeMove::Suspect);
-    log.move_node(2, wire::NodeMove::Die);
+    log.declare_dead(2);
     let commands = [
         (
             "outcome",

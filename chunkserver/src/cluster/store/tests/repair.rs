@@ -6,7 +6,7 @@ use proto::cluster_log::v1 as wire;
 use wire::command::Command as C;
 use wire::reply::Reply;
 
-use super::log::{Log, attempt, attempt_bytes, chunk as sealed_chunk, replica, replica_bytes, seal_with_copies};
+use super::log::{Log, attempt, attempt_bytes, chunk as sealed_chunk, replica, replica_bytes};
 use crate::cluster::repair::chunk_copies::{deficit, read_with_copies};
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::{chunk, counter, disk, replica as replicas};
@@ -44,8 +44,7 @@ pub(super) fn copy(sequence: u64, generation: u64) -> ReplicaId {
 fn lost_copy_is_replaced_and_dropped_when_its_node_returns() {
     let mut log = Log::with_nodes(4);
     log.open_and_seal(1, &[1]);
-    log.move_node(2, wire::NodeMove::Suspect);
-    log.move_node(2, wire::NodeMove::Die);
+    log.declare_dead(2);
     let short = |log: &Log| chunk::under_replicated(&log.connection, None, 9).unwrap();
     assert!(short(&log).is_empty(), "the log has both copies; the survey finds the lost disk");
 
@@ -84,8 +83,7 @@ fn surplus_copy_is_kept_as_repair_source_if_other_copies_are_lost() {
     end(&mut log, 3, copy(1, third), true);
     assert_eq!(drop_surplus(&mut log, 3, copy(1, third)), Reply::Rows(1));
     for node in [1, 2] {
-        log.move_node(node, wire::NodeMove::Suspect);
-        log.move_node(node, wire::NodeMove::Die);
+        log.declare_dead(node);
     }
     log.now += 10;
     assert!(log.drop_orders(3).is_empty(), "the only copy must not be dropped");
@@ -112,8 +110,7 @@ fn surplus_copy_of_a_doomed_chunk_is_dropped_even_if_it_is_the_last() {
     assert_eq!(drop_surplus(&mut log, 3, copy(1, third)), Reply::Rows(1));
     log.refuse_and_doom(1, &[1]);
     for node in [1, 2] {
-        log.move_node(node, wire::NodeMove::Suspect);
-        log.move_node(node, wire::NodeMove::Die);
+        log.declare_dead(node);
     }
     log.now += 100;
     assert_eq!(log.drop_orders(3), [copy(1, third)]);
@@ -172,8 +169,7 @@ fn a_drained_disk_gains_no_copies() {
 #[test]
 fn drain_completes_with_fewer_nodes_than_the_replication_factor() {
     let mut log = Log::with_nodes(3);
-    let number = log.open(1);
-    log.apply(seal_with_copies(3, 1, number, vec![sealed_chunk(1, &[1, 2, 3])]));
+    log.open_and_seal_with(3, 1, vec![sealed_chunk(1, &[1, 2, 3])]);
     assert_eq!(drop_surplus(&mut log, 3, replica(1)), Reply::Rows(0), "no copy is surplus");
     log.move_node(3, wire::NodeMove::Drain);
     log.move_node(2, wire::NodeMove::Suspect);
@@ -249,8 +245,7 @@ fn shared_chunk_uses_the_highest_replication_factor() {
     let mut log = Log::with_nodes(3);
     let wanted = |log: &Log| chunk::find(&log.connection, attempt(1)).unwrap().unwrap().copies;
     for (upload, copies, expected) in [(1, 1, 1), (2, 3, 3), (3, 2, 3)] {
-        let number = log.open(upload);
-        log.apply(seal_with_copies(copies, upload, number, vec![sealed_chunk(1, &[1, 2])]));
+        log.open_and_seal_with(copies, upload, vec![sealed_chunk(1, &[1, 2])]);
         log.record_outcome(upload, true);
         assert_eq!(wanted(&log), expected);
     }

@@ -5,7 +5,7 @@ use proto::tier::v1::{Definition, Definitions, Owner};
 use proto::tier_log::v1::{self as wire, step::Step};
 use raft_server::recovery;
 
-use super::log::{Log, attempt, attempt_bytes, chunk as sealed_chunk, seal_with_copies};
+use super::log::{Log, attempt, attempt_bytes, chunk as sealed_chunk};
 use crate::cluster::store::tiering::chunks::{self, TierChunk};
 use crate::cluster::store::tiering::objects::{self, ObjectState};
 use crate::cluster::store::tiering::summary::Summary;
@@ -144,8 +144,7 @@ fn object_of_a_lost_history_replaces_a_missing_one_even_if_its_read_fails() {
 #[test]
 fn recalled_chunk_gets_the_replication_factor_of_the_update_that_kept_it() {
     let mut log = log_with_pending_move();
-    let number = log.open(2);
-    log.apply(seal_with_copies(3, 2, number, vec![sealed_chunk(1, &[])]));
+    log.open_and_seal_with(3, 2, vec![sealed_chunk(1, &[])]);
     log.record_outcome(2, true);
     log.end_object(1, false);
     log.step(Step::Verified(verified(1, true)));
@@ -155,8 +154,7 @@ fn recalled_chunk_gets_the_replication_factor_of_the_update_that_kept_it() {
 #[test]
 fn newest_version_decides_when_a_shared_chunk_moves() {
     let mut log = log_with_pending_move();
-    let number = log.open(2);
-    log.apply(seal_with_copies(2, 2, number, vec![sealed_chunk(1, &[])]));
+    log.open_and_seal_with(2, 2, vec![sealed_chunk(1, &[])]);
     log.record_outcome(2, true);
     let assign = |(version, millis)| wire::Assignment {
         version,
@@ -172,8 +170,7 @@ fn newest_version_decides_when_a_shared_chunk_moves() {
 #[test]
 fn kept_chunk_can_be_read_from_a_tier_after_its_first_version_is_forgotten() {
     let mut log = log_with_pending_move();
-    let number = log.open(2);
-    log.apply(seal_with_copies(2, 2, number, vec![sealed_chunk(1, &[])]));
+    log.open_and_seal_with(2, 2, vec![sealed_chunk(1, &[])]);
     log.record_outcome(2, true);
     log.release(&[(1, 1)]);
     log.mark(1, 10);
