@@ -51,8 +51,8 @@ use crate::context::Context;
 use crate::context::call::{Call, serve};
 use crate::context::retries::{self, Keyed};
 use crate::context::row::{PublicRead, Row};
-use crate::machine::command_level::remembers_imports;
 use crate::model::levels;
+use crate::objects::apply::remembers_imports;
 
 /// Implements every service of the table.
 pub(crate) struct Service(pub(crate) Arc<Context>);

@@ -1,4 +1,4 @@
-//! The audit log. A command writes its own record (`machine/describe.rs`). Other events pass through
+//! The audit log. A command writes its own record (`model/command.rs`). Other events pass through
 //! `context/trail.rs` and `context/memory/audit_queue.rs`.
 
 pub(crate) mod api;

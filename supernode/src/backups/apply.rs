@@ -1,6 +1,7 @@
 //! Records backups, and applies the steps that follow the rebuild of a group.
 
 use common::ids::VersionId;
+use consensus::SpaceUse;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::recovery::Step;
 use proto::names_log::v1::reply::Body as Reply;
@@ -9,47 +10,56 @@ use super::adopt;
 use crate::model::apply_context::ApplyContext;
 use crate::model::backups::{backup, recovery, staged};
 use crate::model::clusters::cluster::add_release;
+use crate::model::command::{ApplyResult, DONE, Declaration, Effects, LogCommand};
 use crate::model::counter::TRIAL_TIMELINE;
-use crate::model::error::ApplyError;
 use crate::model::fields::cluster;
+use crate::model::levels;
 
-pub(crate) fn apply(at: ApplyContext<'_>, command: log::Recovery) -> Result<Reply, ApplyError> {
-    let number = || cluster(at, &command.cluster_id).map(|cluster| cluster.number);
-    match command.step {
-        Some(Step::RecordBackup(record)) => backup::record(at.tables, record, at.now)?,
-        Some(Step::ForgetBackup(record)) => backup::forget(at.tables, record)?,
-        Some(Step::ClusterTimeline(timeline)) => recovery::raise_cluster_timeline(at.tables, number()?, timeline)?,
-        Some(Step::TrialTimeline(timeline)) => TRIAL_TIMELINE.raise(at.tables, timeline)?,
-        Some(Step::ReleaseUnreferenced(versions)) => {
-            let cluster = number()?;
-            for id in versions.ids.into_iter().map(VersionId::new) {
-                // The proposer's check may be outdated, so check again that nothing references the version (P6).
-                if !recovery::is_referenced(at.tables, cluster, id)? {
-                    add_release(at.tables, cluster, id)?;
-                    staged::remove(at.tables, id)?;
+impl LogCommand for log::Recovery {
+    fn declare(&self) -> Declaration<'_> {
+        let Self { cluster_id: _, step } = self;
+        let level = levels::needed_if(matches!(step, Some(Step::TrialTimeline(_))), levels::TRIAL_TIMELINES);
+        Declaration::without_record(level, SpaceUse::Frees, numbers(step).iter().copied(), Effects::WATCHED)
+    }
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        let number = || cluster(at, &self.cluster_id).map(|cluster| cluster.number);
+        match &self.step {
+            Some(Step::RecordBackup(record)) => backup::record(at.tables, record.clone(), at.now)?,
+            Some(Step::ForgetBackup(record)) => backup::forget(at.tables, record.clone())?,
+            Some(Step::ClusterTimeline(timeline)) => recovery::raise_cluster_timeline(at.tables, number()?, *timeline)?,
+            Some(Step::TrialTimeline(timeline)) => TRIAL_TIMELINE.raise(at.tables, *timeline)?,
+            Some(Step::ReleaseUnreferenced(versions)) => {
+                let cluster = number()?;
+                for id in versions.ids.iter().copied().map(VersionId::new) {
+                    // The proposer's check may be outdated, so check again that nothing references the version (P6).
+                    if !recovery::is_referenced(at.tables, cluster, id)? {
+                        add_release(at.tables, cluster, id)?;
+                        staged::remove(at.tables, id)?;
+                    }
                 }
             }
+            Some(Step::AdoptCopies(copies)) => {
+                let cluster = number()?;
+                copies.versions.iter().try_for_each(|stored| recovery::adopt_copy(at.tables, cluster, stored))?;
+            }
+            Some(Step::StageAdoptions(found)) => {
+                let cluster = number()?;
+                found.versions.iter().cloned().try_for_each(|stored| staged::add(at.tables, cluster, stored))?;
+            }
+            Some(Step::AdoptFiles(files)) => return Ok(Reply::Adopted(adopt::apply(at, files)?)),
+            Some(Step::CopyAgain(versions)) => recovery::mark_damaged(at.tables, number()?, &versions.ids)?,
+            Some(Step::Confirm(_)) => recovery::confirm(at.tables, at.now)?,
+            Some(Step::ClusterDiverged(_)) => recovery::doubt_cluster(at.tables, number()?)?,
+            Some(Step::Reopen(_)) => recovery::reopen(at.tables)?,
+            None => {}
         }
-        Some(Step::AdoptCopies(copies)) => {
-            let cluster = number()?;
-            copies.versions.iter().try_for_each(|stored| recovery::adopt_copy(at.tables, cluster, stored))?;
-        }
-        Some(Step::StageAdoptions(found)) => {
-            let cluster = number()?;
-            found.versions.into_iter().try_for_each(|stored| staged::add(at.tables, cluster, stored))?;
-        }
-        Some(Step::AdoptFiles(command)) => return Ok(Reply::Adopted(adopt::apply(at, &command)?)),
-        Some(Step::CopyAgain(versions)) => recovery::mark_damaged(at.tables, number()?, &versions.ids)?,
-        Some(Step::Confirm(_)) => recovery::confirm(at.tables, at.now)?,
-        Some(Step::ClusterDiverged(_)) => recovery::doubt_cluster(at.tables, number()?)?,
-        Some(Step::Reopen(_)) => recovery::reopen(at.tables)?,
-        None => {}
+        Ok(DONE)
     }
-    Ok(Reply::Done(log::Done {}))
 }
 
 /// The integers in `step` that are passed to SQLite.
-pub(crate) fn numbers(step: &Option<Step>) -> &[u64] {
+fn numbers(step: &Option<Step>) -> &[u64] {
     match step {
         Some(Step::ClusterTimeline(timeline) | Step::TrialTimeline(timeline)) => std::slice::from_ref(timeline),
         Some(Step::ReleaseUnreferenced(versions) | Step::CopyAgain(versions)) => &versions.ids,

@@ -34,7 +34,7 @@ pub(super) fn downgrade(command: &mut Command, level: FeatureLevel) {
 mod tests {
     use super::*;
     use crate::core::fingerprint::of_request;
-    use crate::machine::command_level::level_of;
+    use crate::model::command;
 
     #[test]
     fn command_fits_the_previous_level_and_is_unchanged_at_the_latest() {
@@ -53,9 +53,9 @@ mod tests {
             let mut command = original.clone();
             downgrade(&mut command, levels::LATEST);
             assert_eq!(command, original);
-            assert!(level_of(&command) > levels::PREVIOUS_LEVEL, "{command:?}");
+            assert!(command::of(&command).declare().level > levels::PREVIOUS_LEVEL, "{command:?}");
             downgrade(&mut command, levels::PREVIOUS_LEVEL);
-            assert!(level_of(&command) <= levels::PREVIOUS_LEVEL, "{command:?}");
+            assert!(command::of(&command).declare().level <= levels::PREVIOUS_LEVEL, "{command:?}");
         }
     }
 

@@ -7,13 +7,16 @@
 //! The supernodes keep data away from whole clusters. Each cluster's leader keeps it away from single nodes.
 
 use common::ids::Epoch;
+use consensus::{FeatureLevel, SpaceUse};
 use proto::error::RpcError;
 use proto::names::v1::{ClusterStatus, NodeStatus};
-use proto::names_log::v1::RequireEncryption;
+use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 
 use crate::context::Context;
 use crate::context::encryption_status::all_servers_encrypt;
+use crate::model::apply_context::ApplyContext;
+use crate::model::command::{ApplyResult, DONE, Declaration, Effects, LogCommand};
 use crate::model::counter;
 
 pub(crate) async fn is_in_force(context: &Context) -> Result<bool, RpcError> {
@@ -29,10 +32,22 @@ pub(crate) async fn update(context: &Context, epoch: Epoch) -> Result<bool, RpcE
         all_servers_encrypt(context).await.unwrap_or(false) && !context.active_clusters().await?.is_empty()
     };
     if required != current {
-        context.propose_in(epoch, Command::RequireEncryption(RequireEncryption { required })).await?;
+        context.propose_in(epoch, Command::RequireEncryption(log::RequireEncryption { required })).await?;
         tracing::info!(required, "changed whether nodes need a master key to receive data");
     }
     Ok(required)
+}
+
+impl LogCommand for log::RequireEncryption {
+    fn declare(&self) -> Declaration<'_> {
+        let Self { required: _ } = self;
+        Declaration::without_record(FeatureLevel::FIRST, SpaceUse::Frees, [], Effects::WATCHED)
+    }
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        counter::ENCRYPTION_REQUIRED.set(at.tables, self.required.into())?;
+        Ok(DONE)
+    }
 }
 
 fn no_supernode_encrypts(context: &Context) -> bool {

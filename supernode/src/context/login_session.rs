@@ -26,6 +26,7 @@ use crate::core::permission::{ANONYMOUS, ANONYMOUS_NAME, Action, Caller, check};
 use crate::core::refusal::Refusal;
 use crate::model::access::expiry::DualTime;
 use crate::model::access::user::{self, TokenHolder, User};
+use crate::model::command;
 use crate::model::error::{ApplyError, split_refusal};
 use crate::model::names::entry::Entry;
 use crate::model::requests::stored_reply;
@@ -196,7 +197,7 @@ impl LoginSession {
                 return reply_body(reply);
             }
         }
-        let is_revocation = may_end_logins(&command);
+        let is_revocation = command::of(&command).declare().effects.may_end_logins;
         let reply = call.propose(command, dedupe).await;
         if is_revocation {
             context.checked_logins.invalidate(context.clock.now());
@@ -242,18 +243,6 @@ pub(crate) fn earlier_token<'a>(call: &'a Call, name: &str) -> Option<&'a str> {
     let body = call.context.keyring.verify(ClusterTime::default(), &bytes).ok()?;
     let is_own = matches!(body.purpose, Some(Purpose::Session(session)) if session.user == name);
     is_own.then_some(&call.token)
-}
-
-const fn may_end_logins(command: &Command) -> bool {
-    matches!(
-        command,
-        Command::Logout(_)
-            | Command::SetPassword(_)
-            | Command::SetRole(_)
-            | Command::SetUserEnabled(_)
-            | Command::ChangeAccess(_)
-            | Command::ChangeMachines(_)
-    )
 }
 
 fn needs_login() -> Refusal {

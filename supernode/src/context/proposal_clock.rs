@@ -14,7 +14,7 @@ use proto::mounts::nanos;
 use proto::names_log::v1::command::Body as Command;
 use tokio::sync::watch;
 
-use crate::model::names::change_time::OTHER_MOUNT;
+use crate::model::command;
 
 #[derive(Debug)]
 pub(crate) struct ProposalClock {
@@ -51,7 +51,7 @@ impl ProposalClock {
     /// Dates `command`. Propose it at once.
     pub(super) fn date(&self, command: &Command) -> ProposalDate<'_> {
         let mut number = None;
-        if let Some(writer) = writer_of(command) {
+        if let Some(writer) = command::of(command).declare().effects.writer {
             // No waiting read needs to know of a later change.
             self.changes.send_if_modified(|changes| {
                 number = Some(changes.next_number);
@@ -105,32 +105,6 @@ impl Drop for ProposalDate<'_> {
     }
 }
 
-/// The mount that makes the change, or `None` for a frequent command that changes no file or directory. A command that
-/// is missing from that list only delays reads.
-fn writer_of(command: &Command) -> Option<u64> {
-    match command {
-        Command::ChangeFiles(command) => Some(command.request.as_ref().map_or(OTHER_MOUNT, |request| request.mount_id)),
-        Command::Publish(command) if command.items.is_empty() => None,
-        Command::AdvanceWebhook(_)
-        | Command::AppendAudit(_)
-        | Command::ChangeDelegations(_)
-        | Command::ChangeMounts(_)
-        | Command::ExpireSessions(_)
-        | Command::ExpireTrash(_)
-        | Command::Forget(_)
-        | Command::PlanCopies(_)
-        | Command::RecordUploads(_)
-        | Command::ReleasesRecorded(_)
-        | Command::ReserveUploads(_)
-        | Command::SaveProgress(_)
-        | Command::StoreReply(_)
-        | Command::TrimAudit(_)
-        | Command::TrimChanges(_)
-        | Command::TrimPatches(_) => None,
-        _ => Some(OTHER_MOUNT),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use common::time::ManualTime;
@@ -139,6 +113,7 @@ mod tests {
     use proto::names_log::v1 as log;
 
     use super::*;
+    use crate::model::names::change_time::OTHER_MOUNT;
 
     const VIEWER: u64 = 7;
 

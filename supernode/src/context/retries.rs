@@ -5,7 +5,7 @@
 //!
 //! | wrapper | for a request that | its reply is stored |
 //! |---|---|---|
-//! | [`replayed`] | has one command, and reads before or after it | by that command (`machine/rpc_reply.rs`) |
+//! | [`replayed`] | has one command, and reads before or after it | by that command (`model/command.rs`) |
 //! | [`recorded`] | acts outside the log, or reports the leader's memory | by a second command |
 //! | [`identified`] | has several commands ([`Call::step`]), or a secret in its reply | in parts |
 

@@ -1,5 +1,6 @@
 //! Applies `ChangeDelegations`. Only a grant raises a kind, so the other changes are safe however late they commit.
 
+use consensus::{FeatureLevel, SpaceUse};
 use proto::error::ErrorCode;
 use proto::mounts::v1 as wire;
 use proto::names_log::v1 as log;
@@ -10,32 +11,41 @@ use raft_server::row::{Encoded, NUMBER_MAX, TableRow};
 use crate::core::delegation::demand::prefix_of;
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
+use crate::model::command::{ApplyResult, DONE, Declaration, Effects, LogCommand, largest};
 use crate::model::counter;
 use crate::model::delegations::table::{self, Delegation, StoredKind};
 use crate::model::delegations::{terms, unsent};
 use crate::model::error::ApplyError;
 use crate::model::fields::caller;
 
-pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeDelegations) -> Result<Reply, ApplyError> {
-    let lower = |kept: &wire::Delegation| table::lower(at.tables, kept.id, kept.kind());
-    match &command.change {
-        Some(Change::Grant(asked)) => return grant(at, command, asked).map(Reply::Delegated),
-        Some(Change::GiveBack(returned)) => {
-            let caller = caller(at, command.caller)?;
-            for own in table::of_mount(at.tables, returned.mount_id)?.iter().filter(|row| row.belongs_to(caller)) {
-                returned.delegations.iter().filter(|kept| kept.id == own.id).try_for_each(lower)?;
-            }
-        }
-        Some(Change::Recall(recall)) => table::recall(at.tables, recall)?,
-        Some(Change::Revoke(revoked)) => revoked.delegations.iter().try_for_each(lower)?,
-        Some(Change::Unsent(report)) => {
-            if let Some(row) = table::by_id(at.tables, report.delegation_id.min(NUMBER_MAX))? {
-                unsent::insert(at.tables, &row, &report.paths)?;
-            }
-        }
-        None => return Err(Refusal::invalid(ErrorCode::Invalid, "the command has no change").into()),
+impl LogCommand for log::ChangeDelegations {
+    fn declare(&self) -> Declaration<'_> {
+        // The changes check their ids, and clamp their times.
+        let Self { caller, trust_millis: _, change: _ } = *self;
+        Declaration::without_record(FeatureLevel::FIRST, SpaceUse::Frees, [largest(caller, [])], Effects::NONE)
     }
-    Ok(Reply::Done(log::Done {}))
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        let lower = |kept: &wire::Delegation| table::lower(at.tables, kept.id, kept.kind());
+        match &self.change {
+            Some(Change::Grant(asked)) => return grant(at, self, asked).map(Reply::Delegated),
+            Some(Change::GiveBack(returned)) => {
+                let caller = caller(at, self.caller)?;
+                for own in table::of_mount(at.tables, returned.mount_id)?.iter().filter(|row| row.belongs_to(caller)) {
+                    returned.delegations.iter().filter(|kept| kept.id == own.id).try_for_each(lower)?;
+                }
+            }
+            Some(Change::Recall(recall)) => table::recall(at.tables, recall)?,
+            Some(Change::Revoke(revoked)) => revoked.delegations.iter().try_for_each(lower)?,
+            Some(Change::Unsent(report)) => {
+                if let Some(row) = table::by_id(at.tables, report.delegation_id.min(NUMBER_MAX))? {
+                    unsent::insert(at.tables, &row, &report.paths)?;
+                }
+            }
+            None => return Err(Refusal::invalid(ErrorCode::Invalid, "the command has no change").into()),
+        }
+        Ok(DONE)
+    }
 }
 
 fn grant(

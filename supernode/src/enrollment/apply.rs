@@ -7,24 +7,28 @@ use common::error::Kind;
 use common::ids::UserId;
 use common::time::ClusterTime;
 use common::tls::is_cluster_name;
+use consensus::SpaceUse;
 use prost::bytes::Bytes;
 use proto::error::ErrorCode;
 use proto::machines::invitation_id;
 use proto::machines::v1::InviteRequest;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_machines::Change;
+use proto::names_log::v1::reply::Body as Reply;
 use raft_server::row::{self, Encoded, NUMBER_MAX, TableRow, sql, unreadable};
 
-use super::audit::role_names;
+use super::audit::{describe, role_names};
 use super::settings;
 use super::tables::{self, Invitation, Machine, StoredAuthority};
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
 use crate::model::access::{revocation, user};
 use crate::model::apply_context::ApplyContext;
+use crate::model::command::{ApplyResult, Audit, Declaration, Effects, LogCommand, RpcReply, largest};
+use crate::model::delegations::terms::RightsLoss;
 use crate::model::error::ApplyError;
 use crate::model::fields::caller;
-use crate::model::schema;
+use crate::model::{levels, schema};
 
 /// How the action is described in the error that non-administrators get.
 pub(super) const ACTION: &str = "manage machines and the CA";
@@ -34,22 +38,43 @@ const INVITATION_MILLIS_MAX: u64 = 30 * 86_400_000;
 const INVITATIONS_MAX: u64 = 1000;
 
 /// The reply's count is 0 if nothing has changed.
-pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeMachines) -> Result<log::Worked, ApplyError> {
-    let change = command.change.as_ref().ok_or_else(|| unreadable("a change of machines is from a newer build"))?;
-    if !matches!(change, Change::Join(_) | Change::Update(_)) {
-        check(caller(at, command.caller)?, Action::Administer(ACTION))?;
+impl LogCommand for log::ChangeMachines {
+    fn declare(&self) -> Declaration<'_> {
+        let Self { caller, wall_millis, login_expires_millis, ref change } = *self;
+        let (update, ends_login) = match change {
+            Some(Change::Update(update)) => (Some(update), update.login.is_some()),
+            Some(Change::Join(_) | Change::Remove(_)) => (None, true),
+            Some(Change::SetAuthority(_) | Change::RevokeKeys(_) | Change::ChangeSetting(_)) => (None, false),
+            Some(Change::Invite(_) | Change::Withdraw(_)) | None => (None, false),
+        };
+        let login = update.and_then(|update| update.login).unwrap_or_default();
+        Declaration {
+            level: levels::needed_if(update.is_some_and(|update| !update.keys.is_empty()), levels::MACHINE_KEYS),
+            space: SpaceUse::Frees,
+            largest_number: largest(caller, [wall_millis, login_expires_millis, login.user_id, login.login_id]),
+            audit: Audit::Described(Box::new(move |at| describe(at, self))),
+            effects: Effects::on_rights(ends_login.then_some(RightsLoss::Below("/"))),
+            reply: RpcReply::Proposed,
+        }
     }
-    let has_changed = match change {
-        Change::SetAuthority(change) => set_authority(at, change)?,
-        Change::Invite(terms) => invite(at, terms, command.wall_millis)?,
-        Change::Join(change) => join(at, command, change)?,
-        Change::Update(change) => update(at, command, change)?,
-        Change::Remove(name) => remove(at, command, name)?,
-        Change::RevokeKeys(keys) => revoke(at, &keys.digests)?,
-        Change::Withdraw(id) => withdraw(at, id)?,
-        Change::ChangeSetting(request) => settings::change(at.tables, request)?,
-    };
-    Ok(log::Worked { count: has_changed.into(), ..log::Worked::default() })
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        let change = self.change.as_ref().ok_or_else(|| unreadable("a change of machines is from a newer build"))?;
+        if !matches!(change, Change::Join(_) | Change::Update(_)) {
+            check(caller(at, self.caller)?, Action::Administer(ACTION))?;
+        }
+        let has_changed = match change {
+            Change::SetAuthority(change) => set_authority(at, change)?,
+            Change::Invite(terms) => invite(at, terms, self.wall_millis)?,
+            Change::Join(change) => join(at, self, change)?,
+            Change::Update(change) => update(at, self, change)?,
+            Change::Remove(name) => remove(at, self, name)?,
+            Change::RevokeKeys(keys) => revoke(at, &keys.digests)?,
+            Change::Withdraw(id) => withdraw(at, id)?,
+            Change::ChangeSetting(request) => settings::change(at.tables, request)?,
+        };
+        Ok(Reply::Worked(log::Worked { count: has_changed.into(), ..log::Worked::default() }))
+    }
 }
 
 fn set_authority(at: ApplyContext<'_>, change: &log::SetAuthority) -> Result<bool, ApplyError> {

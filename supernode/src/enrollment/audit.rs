@@ -1,6 +1,5 @@
 //! Describes the changes of machines for the audit log.
 
-use proto::audit::v1::{Record, Source};
 use proto::machines::invitation_id;
 use proto::machines::v1::Setting;
 use proto::names::v1::ServerKind;
@@ -9,35 +8,33 @@ use proto::names_log::v1::change_machines::Change;
 
 use super::tables;
 use crate::model::apply_context::ApplyContext;
-use crate::model::audit::audit_record::{add_caller, event};
+use crate::model::audit::audit_record::add_caller;
+use crate::model::audit::event::{Event, Topic};
 
-pub(crate) fn describe(
-    at: ApplyContext<'_>,
-    source: Option<Source>,
-    command: &log::ChangeMachines,
-) -> rusqlite::Result<Option<Record>> {
-    let record = match &command.change {
-        Some(Change::SetAuthority(it)) => event("ca.upload", "", "", &format!("fingerprint={}", it.fingerprint)),
+pub(super) fn describe(at: ApplyContext<'_>, command: &log::ChangeMachines) -> rusqlite::Result<Option<Event>> {
+    let setting = |action, target: &str, detail: &str| Topic::Settings.event(action, "", target, detail);
+    let event = match &command.change {
+        Some(Change::SetAuthority(it)) => setting("ca.upload", "", &format!("fingerprint={}", it.fingerprint)),
         Some(Change::Invite(it)) => {
             let roles = role_names(&it.roles).join(",");
             let detail = format!("roles={roles} cluster={} lifetime={}s", it.cluster, it.expires_in_millis / 1000);
-            event("machine.invite", "", &format!("invitation:{}", invitation_id(&it.secret_digest)), &detail)
+            setting("machine.invite", &format!("invitation:{}", invitation_id(&it.secret_digest)), &detail)
         }
         Some(Change::Join(it)) => {
             let user = format!("machine:{}", tables::choose_name(at.tables, it)?);
             let detail = format!("invitation={} hosts={}", invitation_id(&it.invitation_digest), it.hosts.join(","));
-            let record = event("machine.join", "", &user, &detail);
-            return Ok(Some(Record { source, user, ..record }));
+            // A machine needs an administrator's invitation.
+            return Ok(Some(Topic::Administration.event("machine.join", "", &user, &detail).with_user(user)));
         }
-        Some(Change::Remove(name)) => event("machine.remove", "", &format!("machine:{name}"), ""),
-        Some(Change::Withdraw(id)) => event("machine.withdraw", "", &format!("invitation:{id}"), ""),
+        Some(Change::Remove(name)) => setting("machine.remove", &format!("machine:{name}"), ""),
+        Some(Change::Withdraw(id)) => setting("machine.withdraw", &format!("invitation:{id}"), ""),
         Some(Change::ChangeSetting(it)) => match &it.value {
-            Some(value) => event("config.set", "", &it.key, &Setting::without_secret(&it.key, value).value),
-            None => event("config.unset", "", &it.key, ""),
+            Some(value) => setting("config.set", &it.key, &Setting::without_secret(&it.key, value).value),
+            None => setting("config.unset", &it.key, ""),
         },
         Some(Change::Update(_) | Change::RevokeKeys(_)) | None => return Ok(None),
     };
-    command.caller.map(|caller| add_caller(at, caller, source, record)).transpose()
+    command.caller.map(|caller| add_caller(at, caller, None, event)).transpose()
 }
 
 /// The names of the known roles among `roles`, each once.

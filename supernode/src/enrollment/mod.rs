@@ -9,7 +9,7 @@
 
 pub(crate) mod api;
 pub(crate) mod apply;
-pub(crate) mod audit;
+mod audit;
 mod core;
 pub(crate) mod revoked_keys;
 mod settings;

@@ -1,21 +1,15 @@
 //! The state of the names group: a SQLite state machine behind the names group's Raft log.
 //!
-//! **Owns**: the dispatch of commands to the features (`apply.rs`), and the checks that all commands share.
+//! **Owns**: the checks and steps that all commands share (`apply.rs`), and `ChangeAccess`, which spans features.
 //!
 //! **Never knows**: how the group agrees on commands, or over which connection they arrived.
 //!
 //! Invariant: applying a command is deterministic. It depends only on the command, the tables and the cluster time of
 //! the names group. A command runs all its checks before it writes, so that a refused command changes nothing.
 //!
-//! Read `apply.rs` first.
+//! Read `model/command.rs` first, then `apply.rs`.
 
 mod change_access;
-pub(crate) mod command_level;
-mod describe;
-mod growth;
-mod numbers;
-mod recalls;
-mod rpc_reply;
 
 pub(crate) mod apply;
 
@@ -26,7 +20,6 @@ mod tests;
 
 use apply::apply;
 use consensus::{CommandContext, DivergenceContext, FeatureLevel, Machine, RebuildContext, SpaceUse};
-use growth::space_use;
 use proto::names_log::v1 as log;
 use rusqlite::Transaction;
 
@@ -34,7 +27,7 @@ use crate::context::names_group::NamesMachine;
 use crate::model::apply_context::ApplyContext;
 use crate::model::backups::recovery;
 use crate::model::upgrade::{migrations, old_levels};
-use crate::model::{levels, schema};
+use crate::model::{command, levels, schema};
 
 impl Machine for NamesMachine {
     type Command = log::Command;
@@ -51,11 +44,11 @@ impl Machine for NamesMachine {
         if command.proposed_nanos.is_some() {
             return levels::CHANGE_TIMES;
         }
-        command.body.as_ref().map_or(FeatureLevel::FIRST, command_level::level_of)
+        command.body.as_ref().map_or(FeatureLevel::FIRST, |body| command::of(body).declare().level)
     }
 
     fn space_use(command: &log::Command) -> SpaceUse {
-        space_use(command)
+        command.body.as_ref().map_or(SpaceUse::Adds, |body| command::of(body).declare().space)
     }
 
     fn create(&self, tx: &Transaction<'_>) -> rusqlite::Result<()> {

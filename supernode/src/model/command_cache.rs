@@ -5,7 +5,7 @@
 //!
 //! | content | stays correct because |
 //! |---|---|
-//! | [`Buckets`] | a command that changes a bucket or its snapshots runs without the cache (`machine/apply.rs`) |
+//! | [`Buckets`] | a command that changes a bucket or its snapshots never calls [`run`] |
 //! | [`Directories`] | creating, moving or removing a directory calls [`forget_directories`] |
 //! | their metadata | `tree::store_metadata` removes the entry |
 //! | `vacated_seconds` | `names/arrival.rs` updates the entry with the column |

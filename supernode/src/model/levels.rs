@@ -5,7 +5,7 @@
 //! | question | answered in |
 //! |---|---|
 //! | May this request be served? | the clause `needs` of its row in `api/mod.rs` |
-//! | May this command be applied? | `machine/command_level.rs` |
+//! | May this command be applied? | the `level` that the command declares (`model/command.rs`) |
 //! | Which fields of a command can every member read? | `context/downgrade.rs` |
 //! | Does this table exist? | `model/upgrade/added.rs`, beside each table's queries |
 //! | Which rule applies? | the function of the model that has the rule |
@@ -52,3 +52,8 @@ pub(crate) const BUCKET_KEYS: FeatureLevel = PURGE_RULES;
 
 /// The highest feature level that this build knows.
 pub(crate) const LATEST: FeatureLevel = PURGE_RULES;
+
+/// The level that a command needs for an optional part.
+pub(crate) const fn needed_if(is_used: bool, level: FeatureLevel) -> FeatureLevel {
+    if is_used { level } else { FeatureLevel::FIRST }
+}

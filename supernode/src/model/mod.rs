@@ -17,6 +17,7 @@ pub(crate) mod backups;
 pub(crate) mod buckets;
 pub(crate) mod changes;
 pub(crate) mod clusters;
+pub(crate) mod command;
 pub(crate) mod command_cache;
 pub(crate) mod counter;
 pub(crate) mod delegations;

@@ -3,6 +3,7 @@
 
 use common::ids::{IdempotencyKey, UserId};
 use common::time::ClusterTime;
+use consensus::{FeatureLevel, SpaceUse};
 use prost::Message;
 use proto::names_log::v1 as log;
 use raft_server::row::{self, Encoded, TableRow, amount, sql, unreadable};
@@ -12,6 +13,7 @@ use crate::core::dedupe;
 use crate::core::refusal::Refusal;
 use crate::model::access::user::{self, UsageDelta};
 use crate::model::apply_context::{ApplyContext, reply};
+use crate::model::command::{ApplyResult, DONE, Declaration, Effects, LogCommand};
 use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::fields::parse_key;
@@ -149,4 +151,15 @@ pub(crate) fn forget(tables: &Connection, refused_before: ClusterTime, limit: u3
 pub(crate) fn has_replies_before(tables: &Connection, refused_before: ClusterTime) -> rusqlite::Result<bool> {
     let query = "SELECT EXISTS (SELECT 1 FROM requests WHERE latest_millis < ?1)";
     row::one(tables, query, [sql(refused_before)])
+}
+
+/// `StoreReply` changes nothing but the stored reply of its request.
+impl LogCommand for log::Done {
+    fn declare(&self) -> Declaration<'_> {
+        Declaration::without_record(FeatureLevel::FIRST, SpaceUse::Frees, [], Effects::NONE)
+    }
+
+    fn apply(&self, _: ApplyContext<'_>) -> ApplyResult {
+        Ok(DONE)
+    }
 }

@@ -3,7 +3,7 @@
 //!
 //! Read `proto/proto/mounts.proto` first, then `model/mounts/` and `apply/change_files.rs`.
 
-pub(crate) mod audit;
+mod audit;
 
 pub(crate) mod api;
 pub(crate) mod apply;

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use common::error::Kind;
 use common::ids::{BucketId, UserId};
-use proto::audit::v1::{Record, Source};
+use consensus::{FeatureLevel, SpaceUse};
 use proto::buckets::v1 as wire;
 use proto::buckets::v1::change_snapshot_request::Action;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
+use proto::names_log::v1::reply::Body as Reply;
 use proto::rights::Rights;
 use proto::snapshots::{SNAPSHOTS_MAX, check_name};
 
@@ -17,9 +18,10 @@ use super::{restore, schedule};
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::audit_log;
-use crate::model::audit::audit_record::event;
+use crate::model::audit::event::{Event, Topic};
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::update::SPAN_MILLIS_MAX;
+use crate::model::command::{ApplyResult, Audit, Declaration, Effects, LogCommand, RpcReply, largest};
 use crate::model::error::ApplyError;
 use crate::model::fields::caller;
 use crate::model::snapshots::held;
@@ -30,48 +32,82 @@ use crate::model::write::writer::Timing;
 /// The saved entries of a deleted snapshot that one command handles.
 const ROWS_PER_STEP: u32 = if cfg!(test) { 4 } else { 500 };
 
-pub(crate) fn change(
-    at: ApplyContext<'_>,
-    command: log::ChangeSnapshot,
-) -> Result<wire::ChangeSnapshotReply, ApplyError> {
-    let caller = caller(at, command.caller)?;
-    let wall_millis = command.wall_millis;
-    let wire::ChangeSnapshotRequest { bucket, name, action } = command.request.unwrap_or_default();
-    let action = action.ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "the request has no action"))?;
-    let needs = match &action {
-        Action::Create(wire::SnapshotLock { until_wall_millis: None }) => Rights::WRITE,
-        Action::Create(_) | Action::Lock(_) | Action::Delete(_) => Rights::MANAGE,
-        Action::Restore(_) => Rights::LIST.union(Rights::READ),
+impl LogCommand for log::ChangeSnapshot {
+    fn declare(&self) -> Declaration<'_> {
+        let Self { caller, wall_millis, trash_keep_millis: _, ref request } = *self;
+        let (space, until) = match request.as_ref().and_then(|request| request.action.as_ref()) {
+            Some(Action::Create(lock)) => (SpaceUse::Adds, lock.until_wall_millis),
+            Some(Action::Lock(lock)) => (SpaceUse::Frees, lock.until_wall_millis),
+            Some(Action::Delete(_)) => (SpaceUse::Frees, None),
+            Some(Action::Restore(_)) | None => (SpaceUse::Adds, None),
+        };
+        Declaration {
+            level: FeatureLevel::FIRST,
+            space,
+            largest_number: largest(caller, [wall_millis, until.unwrap_or(0)]),
+            audit: Audit::of(caller, move |_| Ok(request.as_ref().map_or_else(Event::empty, describe_change))),
+            effects: Effects::WATCHED,
+            reply: RpcReply::Proposed,
+        }
+    }
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        let caller = caller(at, self.caller)?;
+        let wall_millis = self.wall_millis;
+        let wire::ChangeSnapshotRequest { bucket, name, action } = self.request.clone().unwrap_or_default();
+        let action = action.ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "the request has no action"))?;
+        let needs = match &action {
+            Action::Create(wire::SnapshotLock { until_wall_millis: None }) => Rights::WRITE,
+            Action::Create(_) | Action::Lock(_) | Action::Delete(_) => Rights::MANAGE,
+            Action::Restore(_) => Rights::LIST.union(Rights::READ),
+        };
+        let permit = authorize(at.tables, caller, &bucket, needs)?;
+        let bucket = &permit.bucket;
+        let mut reply = wire::ChangeSnapshotReply::default();
+        let changed = match action {
+            Action::Create(asked) => {
+                let until = asked.until_wall_millis.map(|until| check_lock(until, wall_millis)).transpose()?;
+                let name =
+                    if name.is_empty() { schedule::stamp(wall_millis) } else { check_new_name(at, bucket, name)? };
+                let snapshot = take(at, bucket, caller.id, &name, wall_millis)?;
+                until.map_or(Ok(snapshot.clone()), |until| lock(at, snapshot, until, wall_millis))?
+            }
+            Action::Lock(asked) => {
+                let until = check_lock(asked.until_wall_millis.unwrap_or(0), wall_millis)?;
+                lock(at, find(at.tables, bucket, &name)?, until, wall_millis)?
+            }
+            Action::Delete(_) => {
+                return delete(at, &find(at.tables, bucket, &name)?).map(|()| Reply::SnapshotChanged(reply));
+            }
+            Action::Restore(asked) => {
+                let author =
+                    Author { at, caller, timing: Timing { wall_millis, trash_keep_millis: self.trash_keep_millis } };
+                let name_before = format!("before-restore-{}", schedule::stamp(wall_millis));
+                let take = || take(at, bucket, caller.id, &name_before, wall_millis);
+                reply.restore = Some(restore::begin(author, bucket, &find(at.tables, bucket, &name)?, &asked, take)?);
+                return Ok(Reply::SnapshotChanged(reply));
+            }
+        };
+        let described = describe(at.tables, bucket, changed, at.now)?;
+        reply.snapshot =
+            Some(if permit.sees_entry { described } else { wire::Snapshot { files: 0, bytes: 0, ..described } });
+        Ok(Reply::SnapshotChanged(reply))
+    }
+}
+
+fn describe_change(request: &wire::ChangeSnapshotRequest) -> Event {
+    let path = format!("/{}@{}", request.bucket, request.name);
+    let event = |action, path: &str, to: &str, until: Option<u64>| {
+        Topic::Settings.event(action, path, to, &until.map(|until| format!("locked_until={until}")).unwrap_or_default())
     };
-    let permit = authorize(at.tables, caller, &bucket, needs)?;
-    let bucket = &permit.bucket;
-    let mut reply = wire::ChangeSnapshotReply::default();
-    let changed = match action {
-        Action::Create(asked) => {
-            let until = asked.until_wall_millis.map(|until| check_lock(until, wall_millis)).transpose()?;
-            let name = if name.is_empty() { schedule::stamp(wall_millis) } else { check_new_name(at, bucket, name)? };
-            let snapshot = take(at, bucket, caller.id, &name, wall_millis)?;
-            until.map_or(Ok(snapshot.clone()), |until| lock(at, snapshot, until, wall_millis))?
+    match &request.action {
+        Some(Action::Create(lock)) => event("snapshot.create", path.trim_end_matches('@'), "", lock.until_wall_millis),
+        Some(Action::Lock(lock)) => event("snapshot.lock", &path, "", lock.until_wall_millis),
+        Some(Action::Restore(it)) => {
+            event("snapshot.restore", format!("{path}/{}", it.path).trim_end_matches('/'), &it.to, None)
         }
-        Action::Lock(asked) => {
-            let until = check_lock(asked.until_wall_millis.unwrap_or(0), wall_millis)?;
-            lock(at, find(at.tables, bucket, &name)?, until, wall_millis)?
-        }
-        Action::Delete(_) => return delete(at, &find(at.tables, bucket, &name)?).map(|()| reply),
-        Action::Restore(asked) => {
-            let author =
-                Author { at, caller, timing: Timing { wall_millis, trash_keep_millis: command.trash_keep_millis } };
-            let take = || {
-                take(at, bucket, caller.id, &format!("before-restore-{}", schedule::stamp(wall_millis)), wall_millis)
-            };
-            reply.restore = Some(restore::begin(author, bucket, &find(at.tables, bucket, &name)?, &asked, take)?);
-            return Ok(reply);
-        }
-    };
-    let described = describe(at.tables, bucket, changed, at.now)?;
-    reply.snapshot =
-        Some(if permit.sees_entry { described } else { wire::Snapshot { files: 0, bytes: 0, ..described } });
-    Ok(reply)
+        Some(Action::Delete(_)) | None => event("snapshot.delete", &path, "", None),
+    }
 }
 
 fn check_new_name(at: ApplyContext<'_>, bucket: &Bucket, name: String) -> Result<String, ApplyError> {
@@ -143,23 +179,30 @@ fn delete(at: ApplyContext<'_>, snapshot: &Snapshot) -> Result<(), ApplyError> {
     Ok(snapshot::delete(at.tables, snapshot.id)?)
 }
 
-/// Applies `MaintainSnapshots`. The reply counts the snapshots that it has taken.
-pub(crate) fn maintain(at: ApplyContext<'_>, command: &log::MaintainSnapshots) -> rusqlite::Result<log::Worked> {
-    let id = BucketId::new(command.bucket_id);
-    let mut worked = log::Worked::default();
-    if let Some(bucket) = bucket::by_id(at.tables, id)? {
-        worked.count = apply_schedule(at, &bucket, command.wall_millis)?;
-        if let Some(restore) = restore::unfinished(at.tables, id)? {
-            let timing = Timing { wall_millis: command.wall_millis, trash_keep_millis: command.trash_keep_millis };
-            let progress = restore::step(at, &bucket, timing, restore)?;
-            worked.more = !progress.finished && progress.waits_for.is_empty();
+/// The reply counts the snapshots that were taken.
+impl LogCommand for log::MaintainSnapshots {
+    fn declare(&self) -> Declaration<'_> {
+        let numbers = [self.bucket_id, self.wall_millis];
+        Declaration::without_record(FeatureLevel::FIRST, SpaceUse::Concludes, numbers, Effects::WATCHED)
+    }
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        let id = BucketId::new(self.bucket_id);
+        let mut worked = log::Worked::default();
+        if let Some(bucket) = bucket::by_id(at.tables, id)? {
+            worked.count = apply_schedule(at, &bucket, self.wall_millis)?;
+            if let Some(restore) = restore::unfinished(at.tables, id)? {
+                let timing = Timing { wall_millis: self.wall_millis, trash_keep_millis: self.trash_keep_millis };
+                let progress = restore::step(at, &bucket, timing, restore)?;
+                worked.more = !progress.finished && progress.waits_for.is_empty();
+            }
         }
+        if let Some(deleted) = snapshot::first_deleted(at.tables, id)? {
+            held::hand_over(at.tables, id, deleted, ROWS_PER_STEP)?;
+            worked.more |= snapshot::first_deleted(at.tables, id)?.is_some();
+        }
+        Ok(Reply::Worked(worked))
     }
-    if let Some(deleted) = snapshot::first_deleted(at.tables, id)? {
-        held::hand_over(at.tables, id, deleted, ROWS_PER_STEP)?;
-        worked.more |= snapshot::first_deleted(at.tables, id)?.is_some();
-    }
-    Ok(worked)
 }
 
 /// Returns the number of snapshots that it has taken.
@@ -179,11 +222,9 @@ fn apply_schedule(at: ApplyContext<'_>, bucket: &Bucket, wall_millis: u64) -> ru
     for surplus in expired(at.tables, schedule, &snapshots, at.now)? {
         if !restore::is_in_use(at.tables, surplus)? {
             snapshot::delete(at.tables, surplus.id)?;
-            let record = event("snapshot.delete", &format!("/{}@{}", bucket.name, surplus.name), "", "schedule");
-            audit_log::append(
-                at.tables,
-                Record { source: Some(Source { wall_millis, ..Source::default() }), ..record },
-            )?;
+            let path = format!("/{}@{}", bucket.name, surplus.name);
+            let event = Topic::Settings.event("snapshot.delete", &path, "", "schedule");
+            audit_log::append(at.tables, event.with_time(wall_millis))?;
         }
     }
     Ok(taken)

@@ -7,9 +7,10 @@ use std::collections::BTreeSet;
 
 use common::error::Kind;
 use common::ids::UserId;
-use proto::audit::v1::Record;
+use consensus::{FeatureLevel, SpaceUse};
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
+use proto::names_log::v1::reply::Body as Reply;
 use proto::rights::{GROUPS_MAX, GROUPS_PER_USER_MAX};
 use raft_server::row::{self, NUMBER_MAX, sql, unreadable};
 use rusqlite::Connection;
@@ -23,51 +24,64 @@ use crate::model::access::revocation;
 use crate::model::access::user::{self, User};
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::audit_log;
-use crate::model::audit::audit_record::event;
+use crate::model::audit::event::{Event, Topic};
+use crate::model::command::{ApplyResult, Declaration, Effects, LogCommand};
+use crate::model::delegations::commands::OnConflict;
+use crate::model::delegations::terms::RightsLoss;
 use crate::model::error::ApplyError;
 
 const EXPIRED_PER_COMMAND_MAX: u32 = 100;
 
-pub(crate) fn apply(at: ApplyContext<'_>, command: &log::SsoLogin) -> Result<log::UserMade, ApplyError> {
-    let refuse = |message: &str| Err(Refusal::new(Kind::Denied, ErrorCode::Sso, message).into());
-    // An administrator from the provider would prevent the creation of the local one.
-    if !user::an_administrator_exists(at.tables)? {
-        return refuse("the first administrator has not been created yet");
+/// Each change has its own audit record.
+impl LogCommand for log::SsoLogin {
+    fn declare(&self) -> Declaration<'_> {
+        // The command cannot be repeated, because the provider accepts each code once.
+        let effects = Effects { on_conflict: OnConflict::Keep, ..Effects::on_rights(Some(RightsLoss::SsoUser(self))) };
+        let numbers = [self.quota_bytes.unwrap_or(0), self.wall_millis];
+        Declaration::without_record(FeatureLevel::FIRST, SpaceUse::Frees, numbers, effects)
     }
-    let digest = hex::encode(&command.token_digest);
-    let identity = Identity::of_login(command);
-    if row::one(at.tables, "SELECT EXISTS (SELECT 1 FROM used_tokens WHERE digest = ?1)", [&digest])? {
-        return refuse("the ID token was already used");
-    }
-    let user = match user::of_sso_login(at.tables, command)? {
-        Some(user) if !user.enabled => return refuse("your account is disabled; ask an administrator"),
-        Some(user) => user,
-        None => create(at, command, identity.encode())?,
-    };
-    let forget = "DELETE FROM used_tokens WHERE digest IN
-        (SELECT digest FROM used_tokens WHERE expires_millis < ?1 ORDER BY expires_millis, digest LIMIT ?2)";
-    row::execute(at.tables, forget, (sql(at.now), EXPIRED_PER_COMMAND_MAX))?;
-    let expires = at.now.as_millis().saturating_add(command.replay_millis).min(NUMBER_MAX);
-    row::execute(
-        at.tables,
-        "INSERT INTO used_tokens (digest, expires_millis) VALUES (?1, ?2)",
-        (digest, sql(expires)),
-    )?;
 
-    let login = Login { tables: at.tables, command, user: &user };
-    if user.password_hash != identity.encode() {
-        user::set_identity(at.tables, user.id, &identity.encode())?;
-        login.audit("user.relink", &format!("user:{}", user.name), &identity.describe())?;
-    }
-    if let Some(admin) = command.admin.filter(|admin| *admin != user.admin) {
-        if !admin {
-            revocation::end_all(at.tables, user.id)?;
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        let refuse = |message: &str| Err(Refusal::new(Kind::Denied, ErrorCode::Sso, message).into());
+        // An administrator from the provider would prevent the creation of the local one.
+        if !user::an_administrator_exists(at.tables)? {
+            return refuse("the first administrator has not been created yet");
         }
-        row::execute(at.tables, "UPDATE users SET admin = ?2 WHERE user_id = ?1", (sql(user.id), admin))?;
-        login.audit("user.role", &format!("user:{}", user.name), if admin { "admin" } else { "user" })?;
+        let digest = hex::encode(&self.token_digest);
+        let identity = Identity::of_login(self);
+        if row::one(at.tables, "SELECT EXISTS (SELECT 1 FROM used_tokens WHERE digest = ?1)", [&digest])? {
+            return refuse("the ID token was already used");
+        }
+        let user = match user::of_sso_login(at.tables, self)? {
+            Some(user) if !user.enabled => return refuse("your account is disabled; ask an administrator"),
+            Some(user) => user,
+            None => create(at, self, identity.encode())?,
+        };
+        let forget = "DELETE FROM used_tokens WHERE digest IN
+            (SELECT digest FROM used_tokens WHERE expires_millis < ?1 ORDER BY expires_millis, digest LIMIT ?2)";
+        row::execute(at.tables, forget, (sql(at.now), EXPIRED_PER_COMMAND_MAX))?;
+        let expires = at.now.as_millis().saturating_add(self.replay_millis).min(NUMBER_MAX);
+        row::execute(
+            at.tables,
+            "INSERT INTO used_tokens (digest, expires_millis) VALUES (?1, ?2)",
+            (digest, sql(expires)),
+        )?;
+
+        let login = Login { tables: at.tables, command: self, user: &user };
+        if user.password_hash != identity.encode() {
+            user::set_identity(at.tables, user.id, &identity.encode())?;
+            login.audit_user(Topic::Settings, "user.relink", &identity.describe())?;
+        }
+        if let Some(admin) = self.admin.filter(|admin| *admin != user.admin) {
+            if !admin {
+                revocation::end_all(at.tables, user.id)?;
+            }
+            row::execute(at.tables, "UPDATE users SET admin = ?2 WHERE user_id = ?1", (sql(user.id), admin))?;
+            login.audit_user(Topic::Administration, "user.role", if admin { "admin" } else { "user" })?;
+        }
+        login.set_groups()?;
+        Ok(Reply::UserMade(log::UserMade { user_id: Some(user.id.get()) }))
     }
-    login.set_groups()?;
-    Ok(log::UserMade { user_id: Some(user.id.get()) })
 }
 
 fn create(at: ApplyContext<'_>, command: &log::SsoLogin, identity: String) -> Result<User, ApplyError> {
@@ -77,11 +91,7 @@ fn create(at: ApplyContext<'_>, command: &log::SsoLogin, identity: String) -> Re
             let new = log::CreateUser { name, password_hash: identity, quota_bytes, wall_millis, ..Default::default() };
             let user = create_user::insert(at, &new)?;
             let detail = format!("user {}", Identity::of_login(command).describe());
-            Login { tables: at.tables, command, user: &user }.audit(
-                "user.add",
-                &format!("user:{}", user.name),
-                &detail,
-            )?;
+            Login { tables: at.tables, command, user: &user }.audit_user(Topic::Settings, "user.add", &detail)?;
             return Ok(user);
         }
     }
@@ -130,7 +140,7 @@ impl Login<'_> {
         }
         let Some(first) = ignored.first() else { return Ok(()) };
         let detail = format!("ignored={} first=\"{}\"", ignored.len(), first.escape_default());
-        self.audit("group.limit", &format!("user:{}", self.user.name), &detail)
+        self.audit_user(Topic::Settings, "group.limit", &detail)
     }
 
     /// Chooses or creates the group that stands for `claim` from now on. Returns `None` at the limit on groups.
@@ -147,7 +157,8 @@ impl Login<'_> {
                 _ => continue,
             };
             row::execute(self.tables, "INSERT INTO group_claims (group_id, claim) VALUES (?1, ?2)", (sql(id), claim))?;
-            self.audit(action, &format!("group:{name}"), &format!("claim=\"{}\"", claim.escape_default()))?;
+            let detail = format!("claim=\"{}\"", claim.escape_default());
+            self.audit(Topic::Settings.event(action, "", &format!("group:{name}"), &detail))?;
             return Ok(Some(id));
         }
         Ok(None)
@@ -179,11 +190,15 @@ impl Login<'_> {
 
     fn audit_membership(&self, group: UserId, change: &str) -> rusqlite::Result<()> {
         let group = group::by_id(self.tables, group)?.ok_or_else(|| unreadable("a membership has no group"))?;
-        self.audit("group.members", &format!("group:{}", group.name), &format!("{change}={}", self.user.name))
+        let detail = format!("{change}={}", self.user.name);
+        self.audit(Topic::Settings.event("group.members", "", &format!("group:{}", group.name), &detail))
     }
 
-    fn audit(&self, action: &str, target: &str, detail: &str) -> rusqlite::Result<()> {
-        let (source, user) = (self.command.source.clone(), self.user.name.clone());
-        audit_log::append(self.tables, Record { source, user, ..event(action, "", target, detail) })
+    fn audit_user(&self, topic: Topic, action: &str, detail: &str) -> rusqlite::Result<()> {
+        self.audit(topic.event(action, "", &format!("user:{}", self.user.name), detail))
+    }
+
+    fn audit(&self, event: Event) -> rusqlite::Result<()> {
+        audit_log::append(self.tables, event.with_user(self.user.name.clone()).with_source(self.command.source.clone()))
     }
 }

@@ -1,6 +1,7 @@
 //! Applies an administrator's changes to tiers and to the tier policies of buckets. Also completes a tier's removal.
 
 use common::error::Kind;
+use consensus::{FeatureLevel, SpaceUse};
 use proto::account::check_name_of;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
@@ -9,16 +10,19 @@ use proto::tier::v1::change::Change;
 use raft_server::row::Encoded;
 use rusqlite::Connection;
 
+use crate::buckets::apply::compat::bucket_change;
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
+use crate::model::audit::event::{Event, Topic};
 use crate::model::buckets::tier_ownership;
 use crate::model::buckets::tier_table::{self, Tier};
 use crate::model::buckets::update::Update;
+use crate::model::command::{ApplyResult, Audit, DONE, Declaration, Effects, LogCommand, RpcReply, largest};
 use crate::model::counter::{TIER_ADDED, TIER_POLICY, TIER_VERIFY};
 use crate::model::error::ApplyError;
 use crate::model::fields::caller;
-use crate::model::upgrade::bucket_commands::validate_tier_policy;
+use crate::model::upgrade::bucket_commands::{of_tier_policy, validate_tier_policy};
 
 const TIERS_MAX: usize = 16;
 
@@ -32,44 +36,77 @@ enum ValidatedChange {
     Policy(Box<Update>),
 }
 
-pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeTiers) -> Result<log::Done, ApplyError> {
-    check(caller(at, command.caller)?, Action::Administer("change tiers"))?;
-    let tables = at.tables;
-    match validate_change(tables, command)? {
-        ValidatedChange::Unchanged => {}
-        ValidatedChange::Add(tier) => {
-            tier_table::set(tables, &tier)?;
-            if command.is_empty && tier.id == command.tier_id {
-                tier_ownership::take_over(tables, tier.id)?;
-            }
-            TIER_ADDED.set(tables, at.now.as_millis())?;
+impl LogCommand for log::ChangeTiers {
+    fn declare(&self) -> Declaration<'_> {
+        let Self { caller, change: _, tier_id, secret: _, is_empty: _ } = *self;
+        Declaration {
+            level: FeatureLevel::FIRST,
+            space: SpaceUse::Frees,
+            largest_number: largest(caller, [tier_id]),
+            audit: Audit::of(caller, move |_| Ok(describe(self))),
+            effects: Effects::WATCHED,
+            reply: RpcReply::Proposed,
         }
-        ValidatedChange::TakeOver(tier) => {
-            tier_ownership::take_over(tables, tier.id)?;
-            // Makes a scheduled backup due, because none was copied to the tier while it was read-only.
-            TIER_ADDED.set(tables, at.now.as_millis())?;
-        }
-        ValidatedChange::Remove(tier) => {
-            tier_table::clear_policies(tables, tier.id)?;
-            tier_table::set(tables, &Tier { removing: true, ..tier })?;
-        }
-        ValidatedChange::Verify(tier) => {
-            tier_table::set(tables, &Tier { verify_order: TIER_VERIFY.next(tables)?, ..tier })?
-        }
-        ValidatedChange::Policy(update) => update.write(at)?,
     }
-    Ok(log::Done {})
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        check(caller(at, self.caller)?, Action::Administer("change tiers"))?;
+        let tables = at.tables;
+        match validate_change(tables, self)? {
+            ValidatedChange::Unchanged => {}
+            ValidatedChange::Add(tier) => {
+                tier_table::set(tables, &tier)?;
+                if self.is_empty && tier.id == self.tier_id {
+                    tier_ownership::take_over(tables, tier.id)?;
+                }
+                TIER_ADDED.set(tables, at.now.as_millis())?;
+            }
+            ValidatedChange::TakeOver(tier) => {
+                tier_ownership::take_over(tables, tier.id)?;
+                // Makes a scheduled backup due, because none was copied to the tier while it was read-only.
+                TIER_ADDED.set(tables, at.now.as_millis())?;
+            }
+            ValidatedChange::Remove(tier) => {
+                tier_table::clear_policies(tables, tier.id)?;
+                tier_table::set(tables, &Tier { removing: true, ..tier })?;
+            }
+            ValidatedChange::Verify(tier) => {
+                tier_table::set(tables, &Tier { verify_order: TIER_VERIFY.next(tables)?, ..tier })?
+            }
+            ValidatedChange::Policy(update) => update.write(at)?,
+        }
+        Ok(DONE)
+    }
+}
+
+fn describe(command: &log::ChangeTiers) -> Event {
+    let of_tier = |action, name: &str, detail| Topic::Settings.event(action, "", &format!("tier:{name}"), detail);
+    match command.change.as_ref().and_then(|change| change.change.as_ref()) {
+        None => Event::empty(),
+        Some(Change::Add(it)) => of_tier("tier.add", &it.name, ""),
+        Some(Change::Remove(name)) => of_tier("tier.remove", name, ""),
+        Some(Change::Verify(name)) => of_tier("tier.verify", name, ""),
+        Some(Change::TakeOver(it)) => of_tier("tier.take-over", &it.name, if it.force { "forced" } else { "" }),
+        Some(Change::Policy(it)) => bucket_change(&it.bucket, &of_tier_policy(it)),
+    }
 }
 
 /// Deletes a tier that every cluster has reported as unused. Does nothing if the tier policies have changed since
-/// `command.policy_revision`, because those reports are then outdated (P6).
-pub(crate) fn forget(at: ApplyContext<'_>, command: &log::ForgetTier) -> Result<log::Done, ApplyError> {
-    let is_removing = tier_table::all(at.tables)?.iter().any(|tier| tier.id == command.tier_id && tier.removing);
-    if is_removing && TIER_POLICY.get(at.tables)? == command.policy_revision {
-        tier_table::delete(at.tables, command.tier_id)?;
-        tier_ownership::forget(at.tables, command.tier_id)?;
+/// `policy_revision`, because those reports are then outdated (P6).
+impl LogCommand for log::ForgetTier {
+    fn declare(&self) -> Declaration<'_> {
+        let Self { tier_id, policy_revision: _ } = *self;
+        Declaration::without_record(FeatureLevel::FIRST, SpaceUse::Frees, [tier_id], Effects::WATCHED)
     }
-    Ok(log::Done {})
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        let is_removing = tier_table::all(at.tables)?.iter().any(|tier| tier.id == self.tier_id && tier.removing);
+        if is_removing && TIER_POLICY.get(at.tables)? == self.policy_revision {
+            tier_table::delete(at.tables, self.tier_id)?;
+            tier_ownership::forget(at.tables, self.tier_id)?;
+        }
+        Ok(DONE)
+    }
 }
 
 /// Checks `command` without writing anything.

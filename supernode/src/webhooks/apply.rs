@@ -4,20 +4,25 @@
 
 use common::error::Kind;
 use common::ids::BucketId;
+use consensus::{FeatureLevel, SpaceUse};
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
+use proto::names_log::v1::reply::Body as Reply;
 use proto::webhooks::v1::change::Action;
 use proto::webhooks::v1::{Add, Change, ChangeWebhookReply, Resume};
 use raft_server::recovery::TIMELINE;
 use raft_server::row::Encoded;
 use rusqlite::Connection;
 
+use super::audit;
 use crate::core::permission::{self, check};
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
+use crate::model::audit::event::Event;
 use crate::model::buckets::bucket;
 use crate::model::buckets::update::{Update, invalid};
 use crate::model::changes::feed;
+use crate::model::command::{ApplyResult, Audit, DONE, Declaration, Effects, LogCommand, RpcReply, encode, largest};
 use crate::model::error::ApplyError;
 use crate::model::fields::caller;
 use crate::model::schema;
@@ -43,26 +48,43 @@ impl Plan {
     }
 }
 
-pub(crate) fn change(at: ApplyContext<'_>, command: log::ChangeWebhook) -> Result<ChangeWebhookReply, ApplyError> {
-    check(caller(at, command.caller)?, permission::Action::Administer("manage webhooks"))?;
-    let tables = at.tables;
-    let plan = plan(tables, &command.change.unwrap_or_default())?;
-    let reply = plan.reply();
-    match plan {
-        Plan::Add { webhook, .. } => {
-            if !webhook::tables_exist(tables)? {
-                schema::create_webhook_tables(tables)?;
-            }
-            webhook.save(tables)?;
+impl LogCommand for log::ChangeWebhook {
+    fn declare(&self) -> Declaration<'_> {
+        let Self { caller, ref change } = *self;
+        Declaration {
+            level: FeatureLevel::FIRST,
+            space: SpaceUse::Frees,
+            largest_number: largest(caller, []),
+            audit: Audit::of(caller, move |_| Ok(change.as_ref().map_or_else(Event::empty, audit::describe))),
+            effects: Effects::WATCHED,
+            reply: RpcReply::built(|_, reply, proposed| match reply {
+                Reply::WebhookChanged(changed) => Ok(Some(encode(changed))),
+                _ => Ok(proposed),
+            }),
         }
-        Plan::Remove(webhook, updates) => {
-            updates.into_iter().try_for_each(|update| update.write(at))?;
-            subscription::of_webhook(tables, &webhook.name)?.iter().try_for_each(|it| it.delete(tables))?;
-            webhook.delete(tables)?;
-        }
-        Plan::Resume(webhook, options) => resume(tables, webhook, options)?,
     }
-    Ok(reply)
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        check(caller(at, self.caller)?, permission::Action::Administer("manage webhooks"))?;
+        let tables = at.tables;
+        let plan = plan(tables, &self.change.clone().unwrap_or_default())?;
+        let reply = plan.reply();
+        match plan {
+            Plan::Add { webhook, .. } => {
+                if !webhook::tables_exist(tables)? {
+                    schema::create_webhook_tables(tables)?;
+                }
+                webhook.save(tables)?;
+            }
+            Plan::Remove(webhook, updates) => {
+                updates.into_iter().try_for_each(|update| update.write(at))?;
+                subscription::of_webhook(tables, &webhook.name)?.iter().try_for_each(|it| it.delete(tables))?;
+                webhook.delete(tables)?;
+            }
+            Plan::Resume(webhook, options) => resume(tables, webhook, options)?,
+        }
+        Ok(Reply::WebhookChanged(reply))
+    }
 }
 
 /// Checks `change` without writing anything.
@@ -137,15 +159,20 @@ fn resume(tables: &Connection, webhook: Webhook, options: Resume) -> rusqlite::R
     Webhook { timeline: TIMELINE.get(tables)?, ..webhook }.save(tables)
 }
 
-pub(crate) fn advance(at: ApplyContext<'_>, command: &log::AdvanceWebhook) -> Result<log::Done, ApplyError> {
-    if webhook::tables_exist(at.tables)?
-        && let Some(mut subscription) =
-            subscription::find(at.tables, &command.webhook, BucketId::new(command.bucket_id))?
-        && subscription.position == command.from
-    {
-        subscription.position = command.to;
-        subscription.missed |= command.missed;
-        subscription.save(at.tables)?;
+impl LogCommand for log::AdvanceWebhook {
+    fn declare(&self) -> Declaration<'_> {
+        Declaration::without_record(FeatureLevel::FIRST, SpaceUse::Frees, [self.bucket_id, self.to], Effects::NONE)
     }
-    Ok(log::Done {})
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        if webhook::tables_exist(at.tables)?
+            && let Some(mut subscription) = subscription::find(at.tables, &self.webhook, BucketId::new(self.bucket_id))?
+            && subscription.position == self.from
+        {
+            subscription.position = self.to;
+            subscription.missed |= self.missed;
+            subscription.save(at.tables)?;
+        }
+        Ok(DONE)
+    }
 }

@@ -1,15 +1,15 @@
 //! The audit records of changes to webhooks. They name only the receiver's host, because a path may be a secret.
 
-use proto::audit::v1::Record;
 use proto::webhooks::v1::Change;
 use proto::webhooks::v1::change::Action;
 
-use crate::model::audit::audit_record::event;
+use crate::model::audit::event::{Event, Topic};
 
-pub(crate) fn describe(change: &Change) -> Record {
-    let record = |action, detail: String| event(action, "", &format!("webhook:{}", change.name), &detail);
+pub(super) fn describe(change: &Change) -> Event {
+    let record =
+        |action, detail: String| Topic::Settings.event(action, "", &format!("webhook:{}", change.name), &detail);
     match &change.action {
-        None => Record::default(),
+        None => Event::empty(),
         Some(Action::Add(add)) => {
             let address = add.target.as_ref().and_then(|target| target.url.split_once("://"));
             let host = address.and_then(|(_, rest)| rest.split(['/', '\\', '?', '#']).next()).unwrap_or_default();

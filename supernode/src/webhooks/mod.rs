@@ -9,7 +9,7 @@ pub(crate) mod status;
 
 pub(crate) mod api;
 pub(crate) mod apply;
-pub(crate) mod audit;
+mod audit;
 pub(crate) mod background;
 
 #[cfg(test)]

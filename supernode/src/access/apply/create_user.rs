@@ -3,45 +3,63 @@
 use common::error::Kind;
 use common::ids::UserId;
 use common::time::ClusterTime;
+use consensus::{FeatureLevel, SpaceUse};
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
+use proto::names_log::v1::reply::Body as Reply;
 use raft_server::row::TableRow;
 use rusqlite::Connection;
 
+use super::describe;
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
 use crate::core::user_name::{check_name, is_identity};
 use crate::model::access::revoke_keys::BucketKeys;
 use crate::model::access::user::{self, User};
 use crate::model::apply_context::ApplyContext;
+use crate::model::audit::event::Topic;
 use crate::model::buckets::{bucket, create_delete};
+use crate::model::command::{ApplyResult, Audit, Declaration, Effects, LogCommand, RpcReply, largest};
 use crate::model::counter;
-use crate::model::error::ApplyError;
 use crate::model::fields::caller;
 
-pub(crate) fn apply(at: ApplyContext<'_>, command: &log::CreateUser) -> Result<log::UserMade, ApplyError> {
-    if command.bootstrap {
-        if user::an_administrator_exists(at.tables)? {
-            return Ok(log::UserMade { user_id: None });
+impl LogCommand for log::CreateUser {
+    fn declare(&self) -> Declaration<'_> {
+        let Self { caller, ref name, password_hash: _, admin, quota_bytes, wall_millis, bootstrap: _ } = *self;
+        let role = describe::role(admin);
+        Declaration {
+            level: FeatureLevel::FIRST,
+            space: SpaceUse::Adds,
+            largest_number: largest(caller, [quota_bytes.unwrap_or(0), wall_millis]),
+            audit: Audit::of(caller, move |_| Ok(Topic::Settings.event("user.add", "", &format!("user:{name}"), role))),
+            effects: Effects::WATCHED,
+            reply: RpcReply::built(|at, reply, proposed| match reply {
+                Reply::UserMade(log::UserMade { user_id: Some(id) }) => describe::reply(at, *id),
+                _ => Ok(proposed),
+            }),
         }
-    } else {
-        check(caller(at, command.caller)?, Action::Administer("create users"))?;
     }
-    check_name(&command.name)?;
-    let name = command.name.as_str();
-    if is_taken(at.tables, name)? {
-        return Err(Refusal::new(
-            Kind::Conflict,
-            ErrorCode::UserExists,
-            format!("there is a user or bucket '{name}' already"),
-        )
-        .into());
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        if self.bootstrap {
+            if user::an_administrator_exists(at.tables)? {
+                return Ok(Reply::UserMade(log::UserMade { user_id: None }));
+            }
+        } else {
+            check(caller(at, self.caller)?, Action::Administer("create users"))?;
+        }
+        check_name(&self.name)?;
+        let name = self.name.as_str();
+        if is_taken(at.tables, name)? {
+            let message = format!("there is a user or bucket '{name}' already");
+            return Err(Refusal::new(Kind::Conflict, ErrorCode::UserExists, message).into());
+        }
+        if is_identity(&self.password_hash) && user::by_identity(at.tables, &self.password_hash)?.is_some() {
+            let message = format!("the single sign-on of '{name}' already belongs to another user");
+            return Err(Refusal::new(Kind::Conflict, ErrorCode::UserExists, message).into());
+        }
+        Ok(Reply::UserMade(log::UserMade { user_id: Some(insert(at, self)?.id.get()) }))
     }
-    if is_identity(&command.password_hash) && user::by_identity(at.tables, &command.password_hash)?.is_some() {
-        let message = format!("the single sign-on of '{name}' already belongs to another user");
-        return Err(Refusal::new(Kind::Conflict, ErrorCode::UserExists, message).into());
-    }
-    Ok(log::UserMade { user_id: Some(insert(at, command)?.id.get()) })
 }
 
 pub(crate) fn is_taken(tables: &Connection, name: &str) -> rusqlite::Result<bool> {

@@ -1,28 +1,50 @@
 //! Creates or changes a bucket with any part of its configuration.
 
-use proto::buckets::v1::BucketConfig;
+use consensus::{FeatureLevel, SpaceUse};
+use proto::buckets::v1::{BucketConfig, ConfigureBucketReply};
 use proto::names_log::v1 as log;
 
 use crate::buckets::audit;
+use crate::model::access::review_shares::Cause;
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::audit_record::{add_caller, bucket_event, store};
+use crate::model::buckets::config;
 use crate::model::buckets::validate::validate;
+use crate::model::command::{ApplyResult, Audit, DONE, Declaration, Effects, LogCommand, RpcReply, encode, largest};
 use crate::model::error::ApplyError;
 use crate::model::fields::caller;
 use crate::model::trash::reschedule;
 
-pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ConfigureBucket) -> Result<log::Done, ApplyError> {
-    let mut config = command.config.clone().unwrap_or_default();
-    let validated =
-        caller(at, command.caller).and_then(|caller| validate(at, caller, &command.name, &mut config, command.create));
-    let trash_millis = config.trash_millis;
-    record(at, command, config, validated.as_ref().err())?;
-    let update = validated?;
-    if let Some(keep_millis) = trash_millis.filter(|_| !command.create) {
-        reschedule::begin(at, update.bucket_id(), keep_millis)?;
+impl LogCommand for log::ConfigureBucket {
+    fn declare(&self) -> Declaration<'_> {
+        let link_review = Some(Cause { wall_millis: self.wall_millis, by_key: false });
+        Declaration {
+            level: FeatureLevel::FIRST,
+            space: if self.create { SpaceUse::Adds } else { SpaceUse::Frees },
+            // `model/buckets/update.rs` checks the numbers in the configuration.
+            largest_number: largest(self.caller, [self.wall_millis]),
+            audit: Audit::InApply,
+            effects: Effects { link_review, ..Effects::WATCHED },
+            reply: RpcReply::built(move |at, _, _| {
+                let found = config::find(at.tables, caller(at, self.caller)?, &self.name)?;
+                Ok(found.map(|bucket| encode(&ConfigureBucketReply { bucket: Some(bucket) })))
+            }),
+        }
     }
-    if command.create { update.create(at, command.wall_millis) } else { update.write(at) }?;
-    Ok(log::Done {})
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        let mut config = self.config.clone().unwrap_or_default();
+        let validated =
+            caller(at, self.caller).and_then(|caller| validate(at, caller, &self.name, &mut config, self.create));
+        let trash_millis = config.trash_millis;
+        record(at, self, config, validated.as_ref().err())?;
+        let update = validated?;
+        if let Some(keep_millis) = trash_millis.filter(|_| !self.create) {
+            reschedule::begin(at, update.bucket_id(), keep_millis)?;
+        }
+        if self.create { update.create(at, self.wall_millis) } else { update.write(at) }?;
+        Ok(DONE)
+    }
 }
 
 /// Writes the audit records that the older commands would write for the same change. A denial has only one record.

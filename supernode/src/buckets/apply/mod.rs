@@ -1,4 +1,5 @@
 //! The log commands for buckets.
 
+pub(crate) mod compat;
 pub(crate) mod configure;
 pub(crate) mod delete;

@@ -1,5 +1,5 @@
 //! The log commands for clusters.
 
-pub(crate) mod register_cluster;
-pub(crate) mod releases_recorded;
-pub(crate) mod retire_cluster;
+mod register_cluster;
+mod releases_recorded;
+mod retire_cluster;

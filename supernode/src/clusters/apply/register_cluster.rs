@@ -6,6 +6,7 @@ use std::time::Duration;
 use common::error::Kind;
 use common::ids::ClusterGeneration;
 use common::time::ClusterTime;
+use consensus::{FeatureLevel, SpaceUse};
 use prost::bytes::Bytes;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
@@ -16,8 +17,8 @@ use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
 use crate::model::clusters::cluster::{self, Cluster, ClusterNumber};
 use crate::model::clusters::scan;
+use crate::model::command::{ApplyResult, DONE, Declaration, Effects, LogCommand};
 use crate::model::counter;
-use crate::model::error::ApplyError;
 use crate::model::fields::parse_cluster_id;
 
 /// Maximum number of members whose addresses are stored.
@@ -30,41 +31,48 @@ const KEY_BYTES: usize = 32;
 /// its next report. A false list, sent for example with a stolen key, therefore cannot lock out the other members.
 const FORMER_KEY_LIFETIME: Duration = Duration::from_secs(600);
 
-pub(crate) fn apply(at: ApplyContext<'_>, command: log::RegisterCluster) -> Result<log::Done, ApplyError> {
-    let id = parse_cluster_id(&command.cluster_id)?;
-    let generation = ClusterGeneration::new(command.generation);
-    let mut members = command.members;
-    members.truncate(MEMBERS_MAX);
-    if let Some(known) = cluster::by_id(at.tables, id)? {
-        check_known(&known, &command.name, generation)?;
-        let Encoded(known_members) = known.members;
-        let members = match members.is_empty() {
-            true => known_members,
-            false => log::MemberList { keys: merge_keys(&known_members.keys, &members, at.now), members },
+impl LogCommand for log::RegisterCluster {
+    fn declare(&self) -> Declaration<'_> {
+        // The node ids of members are stored inside a message, not as numbers.
+        let Self { cluster_id: _, name: _, generation, site: _, members: _ } = *self;
+        Declaration::without_record(FeatureLevel::FIRST, SpaceUse::Frees, [generation], Effects::WATCHED)
+    }
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        let id = parse_cluster_id(&self.cluster_id)?;
+        let generation = ClusterGeneration::new(self.generation);
+        let members: Vec<_> = self.members.iter().take(MEMBERS_MAX).cloned().collect();
+        if let Some(known) = cluster::by_id(at.tables, id)? {
+            check_known(&known, &self.name, generation)?;
+            let Encoded(known_members) = known.members;
+            let members = match members.is_empty() {
+                true => known_members,
+                false => log::MemberList { keys: merge_keys(&known_members.keys, &members, at.now), members },
+            };
+            cluster::update(at.tables, known.number, generation, &self.site, members)?;
+            return Ok(DONE);
+        }
+        if let Some(other) = cluster::by_name(at.tables, &self.name)? {
+            return Err(name_taken(&other).into());
+        }
+        // Start the release numbers at the timeline number. The names group may have lost releases in a rebuild, and
+        // the cluster may already have recorded their numbers.
+        let releases = raft_server::recovery::end_of_lost_ids(at.tables)?;
+        let row = Cluster {
+            number: ClusterNumber::new(counter::CLUSTER.next(at.tables)?),
+            id,
+            name: self.name.clone(),
+            generation,
+            site: self.site.clone(),
+            members: Encoded(log::MemberList { keys: merge_keys(&[], &members, at.now), members }),
+            releases_made: releases,
+            releases_recorded: releases,
+            retired: false,
         };
-        cluster::update(at.tables, known.number, generation, &command.site, members)?;
-        return Ok(log::Done {});
+        row.insert(at.tables)?;
+        scan::restart_backlog(at.tables)?;
+        Ok(DONE)
     }
-    if let Some(other) = cluster::by_name(at.tables, &command.name)? {
-        return Err(name_taken(&other).into());
-    }
-    // Start the release numbers at the timeline number. The names group may have lost releases in a rebuild, and the
-    // cluster may already have recorded their numbers.
-    let releases = raft_server::recovery::end_of_lost_ids(at.tables)?;
-    let row = Cluster {
-        number: ClusterNumber::new(counter::CLUSTER.next(at.tables)?),
-        id,
-        name: command.name,
-        generation,
-        site: command.site,
-        members: Encoded(log::MemberList { keys: merge_keys(&[], &members, at.now), members }),
-        releases_made: releases,
-        releases_recorded: releases,
-        retired: false,
-    };
-    row.insert(at.tables)?;
-    scan::restart_backlog(at.tables)?;
-    Ok(log::Done {})
 }
 
 /// The keys of `members`, and the keys in `known` that are still valid at `now`.

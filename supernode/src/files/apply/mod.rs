@@ -1,5 +1,5 @@
 //! The log commands for files and directories.
 
-pub(crate) mod delete;
+mod delete;
 pub(crate) mod make_directory;
-pub(crate) mod rename;
+mod rename;

@@ -1,4 +1,4 @@
 //! The log commands for lost content.
 
-pub(crate) mod record;
+mod record;
 pub(crate) mod write_off;

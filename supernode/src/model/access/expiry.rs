@@ -79,16 +79,3 @@ pub(crate) fn undated(tables: &Connection) -> rusqlite::Result<Vec<AccessKey>> {
         AND NOT EXISTS (SELECT 1 FROM key_ages a WHERE a.key_id = k.key_id) ORDER BY key_id LIMIT ?1";
     row::all(tables, query, [DATED_PER_COMMAND_MAX])
 }
-
-/// Dates [`undated`] keys by their age on the wall clock, so that each keeps the time that it has left. A clock that is
-/// behind a key's creation would shorten its life, so such a key stays undated. Returns the number of dated keys.
-pub(crate) fn date_keys(at: ApplyContext<'_>, wall_millis: u64) -> rusqlite::Result<u64> {
-    let mut count = 0;
-    for key in undated(at.tables)? {
-        if let Some(age) = wall_millis.checked_sub(key.created_wall_millis) {
-            record_creation(at.tables, key.id, ClusterTime::from_millis(at.now.as_millis().saturating_sub(age)))?;
-            count += 1;
-        }
-    }
-    Ok(count)
-}

@@ -8,8 +8,6 @@
 //! file or a grant deletes its row and inserts it again.
 
 use common::time::ClusterTime;
-use proto::audit::v1::Source;
-use proto::names_log::v1::command::Body as Command;
 use proto::rights::Rights;
 use raft_server::row;
 
@@ -25,18 +23,6 @@ pub(crate) struct Cause {
     pub(crate) wall_millis: u64,
     /// Whether the change addresses S3 keys. It then removes a directory merely because its last file is gone.
     pub(crate) by_key: bool,
-}
-
-impl Cause {
-    pub(crate) fn of(command: &Command, source: Option<&Source>) -> Self {
-        let wall_millis = match command {
-            Command::ExpireObjects(it) => return Self { wall_millis: it.wall_millis, by_key: true },
-            Command::ConfigureBucket(it) => it.wall_millis,
-            Command::Publish(it) => it.items.last().map_or(0, |item| item.modified_wall_millis),
-            _ => source.map_or(0, |source| source.wall_millis),
-        };
-        Self { wall_millis, by_key: false }
-    }
 }
 
 /// Checks every marked link.

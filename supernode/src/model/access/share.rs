@@ -8,7 +8,6 @@ use common::error::Kind;
 use common::ids::UserId;
 use common::time::ClusterTime;
 use consensus::level_of_tables;
-use proto::audit::v1::{Record, Source};
 use proto::error::ErrorCode;
 use proto::rights::Rights;
 use raft_server::row::{self, sql, unreadable};
@@ -22,7 +21,7 @@ use crate::model::access::expiry::{self, DualTime};
 use crate::model::access::user::{self, User};
 use crate::model::access::{entry_grant, rules};
 use crate::model::audit::audit_log;
-use crate::model::audit::audit_record::event;
+use crate::model::audit::event::Topic;
 use crate::model::error::ApplyError;
 use crate::model::upgrade::added::AddedAt;
 use crate::model::upgrade::old_levels;
@@ -95,9 +94,8 @@ impl Share {
         wall_millis: u64,
     ) -> rusqlite::Result<()> {
         let detail = format!("reason={reason} creator={}", self.creator(tables)?.name);
-        let source = Some(Source { wall_millis, ..Source::default() });
-        let record = event(action, &self.key.path, &format!("share:{}", self.key.id), &detail);
-        audit_log::append(tables, Record { source, ..record })
+        let event = Topic::Settings.event(action, &self.key.path, &format!("share:{}", self.key.id), &detail);
+        audit_log::append(tables, event.with_time(wall_millis))
     }
 
     /// The prefix and the id, by which listings of a path are sorted.

@@ -13,6 +13,7 @@ use rusqlite::Connection;
 use super::class::{CLASSES, Class};
 use crate::core::key_id::AccessKeyId;
 use crate::model::access::key_details;
+use crate::model::audit::event::Event;
 use crate::model::counter;
 
 const SEQUENCE_BITS: u32 = 55;
@@ -52,9 +53,10 @@ pub(crate) fn limit_texts(record: &mut Record) {
     }
 }
 
-pub(crate) fn append(tables: &Connection, mut record: Record) -> rusqlite::Result<()> {
+pub(crate) fn append(tables: &Connection, event: Event) -> rusqlite::Result<()> {
+    let Event { topic, mut record } = event;
     limit_texts(&mut record);
-    let class = Class::of(tables, &record)?;
+    let class = Class::of(tables, topic, &record)?;
     if let Some(key) = AccessKeyId::parse(&record.access_key_id) {
         record.access_key_id = key_details::of_key(tables, key)?.shown_id();
     }

@@ -4,25 +4,27 @@
 
 use common::ids::UserId;
 use consensus::level_of_tables;
-use proto::audit::v1::{Record, Source};
+use proto::audit::v1::Source;
 use proto::names_log::v1 as log;
 use raft_server::row::{self, sql};
 
 use crate::core::key_id::AccessKeyId;
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::audit_log;
+use crate::model::audit::event::{Event, Topic};
 use crate::model::error::ApplyError;
 use crate::model::upgrade::old_levels;
 use crate::model::uploads::session::UploadSession;
 
-/// Adds the caller and the request to `record`.
+/// Adds the caller and the request to `event`.
 pub(crate) fn add_caller(
     at: ApplyContext<'_>,
     caller: log::Caller,
     source: Option<Source>,
-    record: Record,
-) -> rusqlite::Result<Record> {
-    Ok(Record { source, user: user_name(at, caller.user_id)?, access_key_id: key_id(caller.login_id), ..record })
+    mut event: Event,
+) -> rusqlite::Result<Event> {
+    event.record.access_key_id = key_id(caller.login_id);
+    Ok(event.with_user(user_name(at, caller.user_id)?).with_source(source))
 }
 
 /// Records the publication of an upload. Call this before ending the session, because ending it deletes the stored
@@ -40,39 +42,23 @@ pub(crate) fn record_publication(
         Some(upload) => upload.source.clone(),
         None => audit_log::load_source(at.tables, session.id)?,
     };
-    let record = Record {
-        source: Some(Source { wall_millis: item.modified_wall_millis, ..opened.unwrap_or_default() }),
-        user: user_name(at, session.user.get())?,
-        access_key_id: key_id(session.login),
-        ..upload_event(&session.path, item.size)
-    };
-    store(at, record, outcome.as_ref().err())
+    let source = Some(Source { wall_millis: item.modified_wall_millis, ..opened.unwrap_or_default() });
+    let caller = log::Caller { user_id: session.user.get(), login_id: session.login, ..log::Caller::default() };
+    store(at, add_caller(at, caller, source, upload_event(&session.path, item.size))?, outcome.as_ref().err())
 }
 
-pub(crate) fn store(at: ApplyContext<'_>, record: Record, error: Option<&ApplyError>) -> rusqlite::Result<()> {
-    match error {
-        None => audit_log::append(at.tables, record),
-        Some(error) if error.is_denial() => audit_log::append(at.tables, Record { denied: true, ..record }),
-        Some(_) => Ok(()),
-    }
+/// Stores `event` if its change has succeeded or was denied.
+pub(crate) fn store(at: ApplyContext<'_>, mut event: Event, error: Option<&ApplyError>) -> rusqlite::Result<()> {
+    event.record.denied = error.is_some();
+    if error.is_none_or(ApplyError::is_denial) { audit_log::append(at.tables, event) } else { Ok(()) }
 }
 
-pub(crate) fn event(action: &str, path: &str, target: &str, detail: &str) -> Record {
-    Record {
-        action: action.into(),
-        path: path.into(),
-        target: target.into(),
-        detail: detail.into(),
-        ..Record::default()
-    }
+pub(crate) fn bucket_event(action: &str, name: &str, detail: &str) -> Event {
+    Topic::Settings.event(action, &format!("/{name}"), "", detail)
 }
 
-pub(crate) fn bucket_event(action: &str, name: &str, detail: &str) -> Record {
-    event(action, &format!("/{name}"), "", detail)
-}
-
-pub(crate) fn upload_event(path: &str, size_bytes: u64) -> Record {
-    event("upload", path, "", &format!("size={size_bytes}"))
+pub(crate) fn upload_event(path: &str, size_bytes: u64) -> Event {
+    Topic::Data.event("upload", path, "", &format!("size={size_bytes}"))
 }
 
 pub(crate) fn limit(name: &str, value: Option<u64>) -> String {

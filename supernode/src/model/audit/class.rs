@@ -1,7 +1,7 @@
 //! The classes of audit records. Each has its own share of the size limit, so that a flood evicts only its own class.
 //!
-//! Invariant: nobody but an administrator can add to [`ADMINISTRATION`]. The class therefore depends on who has acted,
-//! and not on a list of actions, in which a new action could be forgotten.
+//! Invariant: nobody but an administrator can add to [`ADMINISTRATION`]. The class of a change of settings therefore
+//! depends on who has acted.
 
 use consensus::level_of_tables;
 use proto::audit::v1::Record;
@@ -11,6 +11,7 @@ use rusqlite::Connection;
 
 use crate::core::key_id::AccessKeyId;
 use crate::model::access::{access_key, user};
+use crate::model::audit::event::Topic;
 use crate::model::levels;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -32,20 +33,16 @@ pub(super) const CLASSES: [Class; 5] = [ADMINISTRATION, USER_SETTINGS, READS, DE
 
 impl Class {
     /// `record` must have the key's own id, and not one that a user has chosen.
-    pub(super) fn of(tables: &Connection, record: &Record) -> rusqlite::Result<Self> {
-        Ok(match record.action.as_str() {
+    pub(super) fn of(tables: &Connection, topic: Topic, record: &Record) -> rusqlite::Result<Self> {
+        Ok(match topic {
             _ if record.denied => DENIALS,
-            "login" | "logout" | "download" | "share.open" | "share.download" | "mount.begin" | "mount.end" => READS,
-            "upload" | "mkdir" | "link" | "move" | "delete" | "attributes" | "trash.restore" | "trash.empty"
-            | "trash.purge" => DATA,
+            Topic::Reads => READS,
+            Topic::Data => DATA,
             _ if level_of_tables(tables)? < levels::AUDIT_RULES => ADMINISTRATION,
-            "copy" | "expire" | "object.tags" | "object.lock" | "multipart.create" | "multipart.abort" => DATA,
-            // Side effects of moves, deletions and saves.
-            "grant.move" | "grant.pause" | "grant.resume" => DATA,
-            // An administrator may just have given up the role or the account. A machine needs an invitation.
-            "user.role" | "user.remove" | "machine.join" => ADMINISTRATION,
-            _ if is_by_administrator(tables, record)? => ADMINISTRATION,
-            _ => USER_SETTINGS,
+            Topic::OtherData => DATA,
+            Topic::Administration => ADMINISTRATION,
+            Topic::Settings if is_by_administrator(tables, record)? => ADMINISTRATION,
+            Topic::Settings => USER_SETTINGS,
         })
     }
 

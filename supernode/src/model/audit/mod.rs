@@ -3,4 +3,5 @@
 pub(crate) mod audit_log;
 pub(crate) mod audit_record;
 pub(crate) mod class;
+pub(crate) mod event;
 pub(crate) mod eviction;

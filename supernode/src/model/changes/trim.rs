@@ -4,11 +4,14 @@ use std::time::Duration;
 
 use common::ids::BucketId;
 use common::time::ClusterTime;
+use consensus::{FeatureLevel, SpaceUse};
 use proto::names_log::v1 as log;
 use raft_server::row::{self, NUMBER_MAX, sql};
 use rusqlite::Connection;
 
 use super::feed::{self, Feed, ROW_BYTES};
+use crate::model::apply_context::ApplyContext;
+use crate::model::command::{ApplyResult, DONE, Declaration, Effects, LogCommand};
 
 const ROWS_PER_STEP: u32 = 5000;
 /// The step while the feeds have twice their size. It exceeds the changes of a directory move, so trimming catches up.
@@ -75,15 +78,22 @@ fn oldest(tables: &Connection, feed: &Feed, limit: u32) -> rusqlite::Result<Vec<
         .collect())
 }
 
-pub(crate) fn apply(tables: &Connection, command: log::TrimChanges) -> rusqlite::Result<log::Done> {
-    if let Some(mut feed) = feed::find(tables, BucketId::new(command.bucket_id.min(NUMBER_MAX)))? {
-        let through = command.through.min(feed.head);
-        let statement = "DELETE FROM changes WHERE bucket_id = ?1 AND sequence <= ?2 RETURNING length(record)";
-        for length in row::all::<u64>(tables, statement, (sql(feed.bucket), sql(through)))? {
-            feed.bytes = feed.bytes.saturating_sub(ROW_BYTES + length);
-        }
-        feed.floor = feed.floor.max(through);
-        feed.replace(tables)?;
+impl LogCommand for log::TrimChanges {
+    fn declare(&self) -> Declaration<'_> {
+        let Self { bucket_id: _, through: _ } = self;
+        Declaration::without_record(FeatureLevel::FIRST, SpaceUse::Frees, [], Effects::NONE)
     }
-    Ok(log::Done {})
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        if let Some(mut feed) = feed::find(at.tables, BucketId::new(self.bucket_id.min(NUMBER_MAX)))? {
+            let through = self.through.min(feed.head);
+            let statement = "DELETE FROM changes WHERE bucket_id = ?1 AND sequence <= ?2 RETURNING length(record)";
+            for length in row::all::<u64>(at.tables, statement, (sql(feed.bucket), sql(through)))? {
+                feed.bytes = feed.bytes.saturating_sub(ROW_BYTES + length);
+            }
+            feed.floor = feed.floor.max(through);
+            feed.replace(at.tables)?;
+        }
+        Ok(DONE)
+    }
 }

@@ -6,6 +6,7 @@
 use common::ids::{BucketId, UserId};
 use common::path::RemotePath;
 use proto::mounts::v1::{DelegateRequest, DelegationKind};
+use proto::names_log::v1 as log;
 use proto::names_log::v1::Demand;
 use proto::names_log::v1::demand::Reach;
 use proto::rights::Rights;
@@ -14,7 +15,7 @@ use rusqlite::Connection;
 use super::table::{self, Delegation};
 use crate::core::delegation::demand::demand;
 use crate::core::permission::Caller;
-use crate::model::access::{rules, user};
+use crate::model::access::{access_key, rules, user};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::{bucket, kv_store, restrictions};
 use crate::model::error::split_refusal;
@@ -81,6 +82,31 @@ fn is_locked_by_another(at: ApplyContext<'_>, own: u64, bucket: BucketId, path: 
     }
     let claim = Claim { path, is_deep: true, is_shared: false };
     Ok(!path_lock::conflicting(at.tables, claim, at.now, 1)?.is_empty())
+}
+
+/// The holders from which a command may take a right.
+#[derive(Clone, Copy)]
+pub(crate) enum RightsLoss<'a> {
+    User(u64),
+    UserNamed(&'a str),
+    /// The owner of the access key with this login id.
+    KeyOwner(u64),
+    SsoUser(&'a log::SsoLogin),
+    /// Everyone, at and below a path.
+    Below(&'a str),
+}
+
+impl RightsLoss<'_> {
+    /// Call this before the command is applied.
+    pub(crate) fn affected(self, tables: &Connection) -> rusqlite::Result<Option<Affected>> {
+        Ok(match self {
+            Self::User(id) => Some(Affected::OfUser(UserId::new(id))),
+            Self::UserNamed(name) => user::by_name(tables, name)?.map(|user| Affected::OfUser(user.id)),
+            Self::KeyOwner(login) => access_key::of_login(tables, login)?.map(|key| Affected::OfUser(key.user)),
+            Self::SsoUser(login) => user::of_sso_login(tables, login)?.map(|user| Affected::OfUser(user.id)),
+            Self::Below(path) => path.parse().ok().map(Affected::Below),
+        })
+    }
 }
 
 /// The delegations from which a command may take a right.

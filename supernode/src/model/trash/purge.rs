@@ -19,7 +19,8 @@ use rusqlite::Connection;
 use crate::core::node::Content;
 use crate::model::access::user;
 use crate::model::apply_context::ApplyContext;
-use crate::model::audit::audit_record::{add_caller, event, store};
+use crate::model::audit::audit_record::{add_caller, store};
+use crate::model::audit::event::Topic;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::{settings, usage};
 use crate::model::error::ApplyError;
@@ -266,5 +267,5 @@ fn record(at: ApplyContext<'_>, write: Cause, item: &Item, limit: Limit) -> rusq
     let detail = format!("size={} {cause}", size_of_content(at.tables, item.content()?)?);
     let caller = log::Caller { user_id: write.user.get(), ..log::Caller::default() };
     let source = Some(Source { wall_millis: write.wall_millis, ..Source::default() });
-    store(at, add_caller(at, caller, source, event("trash.purge", &item.path, "", &detail))?, None)
+    store(at, add_caller(at, caller, source, Topic::Data.event("trash.purge", &item.path, "", &detail))?, None)
 }

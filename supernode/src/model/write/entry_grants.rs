@@ -6,7 +6,6 @@
 
 use common::error::Kind;
 use common::path::RemotePath;
-use proto::audit::v1::{Record, Source};
 use proto::error::ErrorCode;
 use proto::rights::Rights;
 use raft_server::row::unreadable;
@@ -18,7 +17,8 @@ use crate::core::visible::prefixes;
 use crate::model::access::entry_grant::{self, EntryGrant};
 use crate::model::access::{entry_period, group, public, rules};
 use crate::model::audit::audit_log;
-use crate::model::audit::audit_record::{event, user_name};
+use crate::model::audit::audit_record::user_name;
+use crate::model::audit::event::Topic;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::error::ApplyError;
 use crate::model::names::history::{self, SelectedVersion};
@@ -218,12 +218,10 @@ impl Writer<'_> {
             None if public::is_everyone(grant.grantee) => "everyone".to_owned(),
             None => format!("user:{}", user_name(self.at, grant.grantee.get())?),
         };
-        let record = Record {
-            source: Some(Source { wall_millis: self.wall_millis, ..Source::default() }),
-            user: user_name(self.at, self.user.get())?,
-            ..event(action, prefix.trim_end_matches('/'), &target, &format!("{} share {detail}", grant.rights))
-        };
-        audit_log::append(self.at.tables, record)
+        let detail = format!("{} share {detail}", grant.rights);
+        let event = Topic::OtherData.event(action, prefix.trim_end_matches('/'), &target, &detail);
+        let event = event.with_user(user_name(self.at, self.user.get())?).with_time(self.wall_millis);
+        audit_log::append(self.at.tables, event)
     }
 }
 

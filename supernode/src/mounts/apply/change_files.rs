@@ -1,11 +1,13 @@
 //! Applies the changes of `ChangeFiles`. Each change runs all its checks before it writes, so a refused change writes
 //! nothing and does not affect the others.
 
+use consensus::{FeatureLevel, SpaceUse};
 use proto::audit::v1::Record;
 use proto::error::{ErrorCode, RpcError};
 use proto::mounts::v1::change::Action;
 use proto::mounts::v1::{ChangeFilesReply, Outcome, Put};
 use proto::names_log::v1 as log;
+use proto::names_log::v1::reply::Body as Reply;
 
 use super::request::{Applied, Request, parse_metadata};
 use super::{attributes, names, patch, upload};
@@ -13,14 +15,55 @@ use crate::core::refusal::Refusal;
 use crate::model::access::review_shares::{self, Cause};
 use crate::model::access::user;
 use crate::model::apply_context::{ApplyContext, MountContext};
+use crate::model::audit::event::{Event, Topic};
 use crate::model::audit::{audit_log, audit_record};
 use crate::model::clusters::cluster::ClusterNumber;
-use crate::model::counter;
+use crate::model::command::{ApplyResult, Declaration, Effects, LogCommand, largest};
 use crate::model::error::ApplyError;
 use crate::model::mounts::registration;
+use crate::model::names::change_time::OTHER_MOUNT;
 use crate::model::versions::content::{self, InlineStorage};
 use crate::model::write::edits::Basis;
+use crate::model::{command_cache, counter, levels};
 use crate::uploads::apply::mount_target::{self, NewFile};
+use crate::uploads::apply::requirements::level_of_target;
+
+/// Each change has its own audit record.
+impl LogCommand for log::ChangeFiles {
+    fn declare(&self) -> Declaration<'_> {
+        let fenced_if = |is_fenced| levels::needed_if(is_fenced, levels::FENCED_WRITES);
+        let mut level = FeatureLevel::FIRST;
+        let mut space = if self.request.is_some() { SpaceUse::Frees } else { SpaceUse::Adds };
+        let mut exempt_holder = self.request.as_ref().map(|request| request.mount_id).zip(self.caller);
+        for change in self.request.iter().flat_map(|request| &request.changes) {
+            let (needed, used) = match &change.action {
+                Some(Action::Put(it)) => (level_of_target(it.target.as_ref()), SpaceUse::Adds),
+                Some(Action::Patch(it)) => (level_of_target(it.target.as_ref()), SpaceUse::Adds),
+                Some(Action::SetTarget(it)) => (level_of_target(it.target.as_ref()), SpaceUse::Concludes),
+                Some(Action::SetAttributes(it)) => (fenced_if(!it.incomplete_digest.is_empty()), SpaceUse::Adds),
+                // The number of locks is bounded, and programs lock files before they delete them.
+                Some(Action::SetLock(it)) => (fenced_if(it.new_epoch != 0), SpaceUse::Frees),
+                Some(Action::MakeDirectory(_) | Action::Link(_)) => (FeatureLevel::FIRST, SpaceUse::Adds),
+                Some(Action::Remove(_)) | None => (FeatureLevel::FIRST, SpaceUse::Frees),
+                Some(Action::Rename(_)) => {
+                    // A move can conflict with the mount's own delegations.
+                    exempt_holder = None;
+                    (FeatureLevel::FIRST, SpaceUse::Adds)
+                }
+            };
+            level = level.max(needed).max(fenced_if(change.lock_epoch != 0));
+            space = space.max(used);
+        }
+        let writer = Some(self.request.as_ref().map_or(OTHER_MOUNT, |request| request.mount_id));
+        let effects = Effects { exempt_holder, writer, ..Effects::WATCHED };
+        // The ids in the changes are only compared, or clamped where they are looked up.
+        Declaration::without_record(level, space, [largest(self.caller, [self.wall_millis])], effects)
+    }
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        command_cache::run(at.tables, || apply(at, self)).map(Reply::FilesChanged)
+    }
+}
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeFiles) -> Result<ChangeFilesReply, ApplyError> {
     let (account, caller) = user::caller(at.tables, command.caller)?;
@@ -31,9 +74,9 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeFiles) -> Result<
     for change in &asked.changes {
         let time_nanos = change.time_nanos;
         let at = ApplyContext { mount: MountContext { time_nanos: Some(time_nanos), ..at.mount }, ..at };
-        let (action, result) = match registration::check_lock_epoch(at, change.lock_epoch) {
+        let (topic, action, result) = match registration::check_lock_epoch(at, change.lock_epoch) {
             Ok(()) => run(Request { at, caller, command, time_nanos }, change.action.as_ref()),
-            Err(lost) => ("", Err(lost.into())),
+            Err(lost) => (Topic::Data, "", Err(lost.into())),
         };
         let Applied { outcome, record } = match result {
             Ok(applied) => applied,
@@ -47,7 +90,8 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeFiles) -> Result<
             let source = command.source.clone();
             let user = account.name.clone();
             let access_key_id = access_key_id.clone();
-            audit_log::append(at.tables, Record { source, user, access_key_id, action: action.into(), ..record })?;
+            let record = Record { source, user, access_key_id, action: action.into(), ..record };
+            audit_log::append(at.tables, Event { topic, record })?;
         }
         review_shares::apply(at, Cause { wall_millis: command.wall_millis, by_key: false })?;
         outcomes.push(outcome);
@@ -55,19 +99,19 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeFiles) -> Result<
     Ok(ChangeFilesReply { outcomes })
 }
 
-/// Also returns the change's action in the audit log.
-fn run(request: Request<'_>, action: Option<&Action>) -> (&'static str, Result<Applied, ApplyError>) {
+/// Also returns the change's topic and action in the audit log.
+fn run(request: Request<'_>, action: Option<&Action>) -> (Topic, &'static str, Result<Applied, ApplyError>) {
     match action {
-        Some(Action::Put(it)) => ("upload", put(request, it)),
-        Some(Action::Patch(it)) => ("upload", patch::apply(request, it)),
-        Some(Action::MakeDirectory(it)) => ("mkdir", names::make_directory(request, it)),
-        Some(Action::Link(it)) => ("link", names::link(request, it)),
-        Some(Action::Rename(it)) => ("move", names::rename(request, it)),
-        Some(Action::Remove(it)) => ("delete", names::remove(request, it)),
-        Some(Action::SetAttributes(it)) => ("attributes", attributes::set(request, it)),
-        Some(Action::SetTarget(it)) => ("upload", upload::set_target(request, it)),
-        Some(Action::SetLock(it)) => ("lock", attributes::set_lock(request, it)),
-        None => ("", Err(Refusal::invalid(ErrorCode::Invalid, "the change has no action").into())),
+        Some(Action::Put(it)) => (Topic::Data, "upload", put(request, it)),
+        Some(Action::Patch(it)) => (Topic::Data, "upload", patch::apply(request, it)),
+        Some(Action::MakeDirectory(it)) => (Topic::Data, "mkdir", names::make_directory(request, it)),
+        Some(Action::Link(it)) => (Topic::Data, "link", names::link(request, it)),
+        Some(Action::Rename(it)) => (Topic::Data, "move", names::rename(request, it)),
+        Some(Action::Remove(it)) => (Topic::Data, "delete", names::remove(request, it)),
+        Some(Action::SetAttributes(it)) => (Topic::Data, "attributes", attributes::set(request, it)),
+        Some(Action::SetTarget(it)) => (Topic::Data, "upload", upload::set_target(request, it)),
+        Some(Action::SetLock(it)) => (Topic::Data, "lock", attributes::set_lock(request, it)),
+        None => (Topic::Data, "", Err(Refusal::invalid(ErrorCode::Invalid, "the change has no action").into())),
     }
 }
 

@@ -2,22 +2,25 @@
 
 use common::error::Kind;
 use common::time::ClusterTime;
+use consensus::{FeatureLevel, SpaceUse};
 use proto::error::ErrorCode;
 use proto::mounts::UNSAVED_PATHS_MAX;
-use proto::mounts::v1::{DelegationKind, MountDescription, RegisterRequest, Step, UnsavedFiles};
+use proto::mounts::v1::{DelegationKind, MountDescription, RegisterReply, RegisterRequest, Step, UnsavedFiles};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_mounts::Change;
 use proto::names_log::v1::demand::Reach;
+use proto::names_log::v1::reply::Body as Reply;
 use proto::rights::Rights;
 use raft_server::row::{self, Encoded, NUMBER_MAX, TableRow, sql};
 
 use super::lock_path;
+use crate::core::fingerprint::encode_in_order;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::access::rules;
 use crate::model::apply_context::{ApplyContext, MountContext};
 use crate::model::buckets::{bucket, kv_store};
-use crate::model::delegations;
+use crate::model::command::{ApplyResult, Audit, Declaration, Effects, EncodedReply, LogCommand, RpcReply, largest};
 use crate::model::error::ApplyError;
 use crate::model::fields::{caller, parse_path};
 use crate::model::mounts::path_lock::{self, Claim};
@@ -25,6 +28,9 @@ use crate::model::mounts::registration::{self, Mount};
 use crate::model::mounts::{lease, read_lock};
 use crate::model::names::entry;
 use crate::model::trash::open_items;
+use crate::model::{delegations, levels};
+use crate::mounts::audit;
+use crate::mounts::read::nodes;
 
 const MOUNTS_PER_USER_MAX: usize = if cfg!(test) { 4 } else { 1000 };
 /// Small, because each mount may have thousands of locks.
@@ -32,20 +38,66 @@ const FORGOTTEN_PER_COMMAND_MAX: u32 = 8;
 const HOST_BYTES_MAX: usize = 255;
 const DIRECTORY_BYTES_MAX: usize = 4096;
 
-pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeMounts) -> Result<log::Worked, ApplyError> {
-    let count = match &command.change {
-        Some(Change::Register(request)) => {
-            register(at, caller(at, command.caller)?, request, command.lease_millis)?.into()
+impl LogCommand for log::ChangeMounts {
+    fn declare(&self) -> Declaration<'_> {
+        // The changes check their ids, and clamp their times.
+        let Self { caller, lease_millis: _, ref change } = *self;
+        let (level, reply) = match change {
+            Some(Change::Register(it)) => (level_of(it), RpcReply::built(move |at, _, _| first_reply(at, self, it))),
+            Some(Change::BreakLease(_) | Change::ForgetSilentMillis(_)) | None => {
+                (FeatureLevel::FIRST, RpcReply::Proposed)
+            }
+        };
+        Declaration {
+            level,
+            space: SpaceUse::Frees,
+            largest_number: largest(caller, []),
+            audit: Audit::Described(Box::new(move |at| audit::describe(at, self))),
+            // Renewals are frequent, and the command changes no file.
+            effects: Effects { writer: None, ..Effects::WATCHED },
+            reply,
         }
-        Some(Change::BreakLease(id)) => break_lease(at, caller(at, command.caller)?, *id).map(|()| 1)?,
-        Some(Change::ForgetSilentMillis(millis)) => {
-            let silent = registration::silent(at.tables, at.now, *millis, FORGOTTEN_PER_COMMAND_MAX)?;
-            silent.iter().try_for_each(|id| registration::remove(at.tables, *id))?;
-            silent.len() as u64
-        }
-        None => return Err(Refusal::invalid(ErrorCode::Invalid, "the command has no change").into()),
+    }
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        let count = match &self.change {
+            Some(Change::Register(request)) => {
+                register(at, caller(at, self.caller)?, request, self.lease_millis)?.into()
+            }
+            Some(Change::BreakLease(id)) => break_lease(at, caller(at, self.caller)?, *id).map(|()| 1)?,
+            Some(Change::ForgetSilentMillis(millis)) => {
+                let silent = registration::silent(at.tables, at.now, *millis, FORGOTTEN_PER_COMMAND_MAX)?;
+                silent.iter().try_for_each(|id| registration::remove(at.tables, *id))?;
+                silent.len() as u64
+            }
+            None => return Err(Refusal::invalid(ErrorCode::Invalid, "the command has no change").into()),
+        };
+        Ok(Reply::Worked(log::Worked { count, more: false, bytes: 0 }))
+    }
+}
+
+fn level_of(request: &RegisterRequest) -> FeatureLevel {
+    let is_fenced = request.mount.as_ref().is_some_and(|mount| mount.lock_epoch != 0);
+    levels::needed_if(is_fenced, levels::FENCED_WRITES)
+        .max(levels::needed_if(!request.closed_removals.is_empty(), levels::PURGE_RULES))
+}
+
+/// The stored reply to a mount that begins.
+fn first_reply(at: ApplyContext<'_>, command: &log::ChangeMounts, request: &RegisterRequest) -> EncodedReply {
+    let Some(mount) = request.mount.as_ref().filter(|mount| request.step() == Step::Begin && mount.lock.is_none())
+    else {
+        return Ok(None);
     };
-    Ok(log::Worked { count, more: false, bytes: 0 })
+    let caller = caller(at, command.caller)?.with_public(false);
+    let path = parse_path(&mount.path)?;
+    // Only the handler knows whether grants to everyone count (P9).
+    if !path.is_root() && !rules::rules(at.tables, caller, &path)?.1.may_see_entry(caller) {
+        return Ok(None);
+    }
+    let reply = RegisterReply { lease_millis: command.lease_millis, ..nodes::root(at.tables, caller, &path)? };
+    Ok(Some(encode_in_order(reply, |reply| {
+        &mut reply.root.get_or_insert_default().entry.get_or_insert_default().metadata
+    })))
 }
 
 fn break_lease(at: ApplyContext<'_>, caller: Caller, id: u64) -> Result<(), ApplyError> {

@@ -2,7 +2,7 @@
 
 mod attributes;
 pub(crate) mod change_files;
-pub(crate) mod change_mounts;
+mod change_mounts;
 mod lock_path;
 mod names;
 mod patch;

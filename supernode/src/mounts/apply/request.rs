@@ -8,7 +8,6 @@ use proto::names_log::v1 as log;
 use crate::core::metadata::Metadata;
 use crate::core::permission::Caller;
 use crate::model::apply_context::ApplyContext;
-use crate::model::audit::audit_record;
 use crate::model::error::ApplyError;
 use crate::model::fields::metadata_limits;
 use crate::model::write::author::Author;
@@ -41,7 +40,9 @@ pub(super) struct Applied {
 
 impl Applied {
     pub(super) fn audited(path: &RemotePath, target: &str, detail: &str) -> Self {
-        Self { record: Some(audit_record::event("", path.as_str(), target, detail)), ..Self::default() }
+        let record =
+            Record { path: path.as_str().into(), target: target.into(), detail: detail.into(), ..Record::default() };
+        Self { record: Some(record), ..Self::default() }
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use proto::audit::v1::{Record, Source};
 use proto::names_log::v1 as log;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{Change, Outcome, PublicAccessBlock, PublicPath, Retention, VersioningState};
@@ -12,7 +11,8 @@ use proto::webhooks::v1::Rule;
 use proto::webhooks::{RULES_MAX, name_in_arn};
 
 use crate::model::apply_context::ApplyContext;
-use crate::model::audit::audit_record::{add_caller, event, limit, store};
+use crate::model::audit::audit_record::{add_caller, bucket_event, limit, store};
+use crate::model::audit::event::{Event, Topic};
 use crate::model::error::ApplyError;
 use crate::model::names::slot::Slot;
 
@@ -22,49 +22,48 @@ pub(super) fn record(
     change: &Change,
     result: &Result<Outcome, ApplyError>,
 ) -> rusqlite::Result<()> {
-    let Some(record) = describe(change).filter(|_| !result.as_ref().is_ok_and(|outcome| outcome.more)) else {
+    let Some(event) = describe(change).filter(|_| !result.as_ref().is_ok_and(|outcome| outcome.more)) else {
         return Ok(());
     };
-    let record = add_caller(at, command.caller.unwrap_or_default(), command.source.clone(), record)?;
-    store(at, record, result.as_ref().err())
+    let event = add_caller(at, command.caller.unwrap_or_default(), command.source.clone(), event)?;
+    store(at, event, result.as_ref().err())
 }
 
 pub(super) fn record_expiry(at: ApplyContext<'_>, slot: &Slot, version: u64, wall_millis: u64) -> rusqlite::Result<()> {
-    let source = Some(Source { wall_millis, ..Source::default() });
-    store(at, Record { source, ..event("expire", &slot.path(), "", &format!("version={version}")) }, None)
+    let event = Topic::OtherData.event("expire", &slot.path(), "", &format!("version={version}"));
+    store(at, event.with_time(wall_millis), None)
 }
 
-fn describe(change: &Change) -> Option<Record> {
+fn describe(change: &Change) -> Option<Event> {
     let path = |key: &str| path_of_key(&change.bucket, key).map(|path| path.to_string()).unwrap_or_default();
-    let of_key = |action, detail: String| {
+    let of_key = |topic: Topic, action, detail: &str| {
         let version = describe_version(change);
         let bypass = if change.bypass_governance { " bypass_governance" } else { "" };
-        event(action, &path(&change.key), "", format!("{detail}{version}{bypass}").trim_start())
+        Some(topic.event(action, &path(&change.key), "", format!("{detail}{version}{bypass}").trim_start()))
     };
-    let of_bucket = |action, detail: &str| event(action, &format!("/{}", change.bucket), "", detail);
+    let of_copy = |from: &str, to: &str| Some(Topic::OtherData.event("copy", from, to, ""));
+    let of_bucket = |action, detail: &str| Some(bucket_event(action, &change.bucket, detail));
     let setting = match change.action.as_ref()? {
         Action::SetDigests(_) => return None,
-        Action::Delete(_) => return Some(of_key("delete", String::new())),
-        Action::CopyObject(it) => return Some(event("copy", &path(&it.source_key), &path(&change.key), "")),
-        Action::CopyFile(it) => return Some(event("copy", &it.from, &it.to, "")),
-        Action::SetTags(_) => return Some(of_key("object.tags", String::new())),
-        Action::SetLegalHold(on) => return Some(of_key("object.lock", format!("legal_hold={on}"))),
-        Action::SetRetention(it) => return Some(of_key("object.lock", describe_retention(it.retention))),
-        Action::ImportMarker(_) => return Some(of_key("delete", "imported".to_owned())),
-        Action::CompleteImport(_) => return Some(of_key("upload", "imported".to_owned())),
+        Action::Delete(_) => return of_key(Topic::Data, "delete", ""),
+        Action::CopyObject(it) => return of_copy(&path(&it.source_key), &path(&change.key)),
+        Action::CopyFile(it) => return of_copy(&it.from, &it.to),
+        Action::SetTags(_) => return of_key(Topic::OtherData, "object.tags", ""),
+        Action::SetLegalHold(on) => return of_key(Topic::OtherData, "object.lock", &format!("legal_hold={on}")),
+        Action::SetRetention(it) => return of_key(Topic::OtherData, "object.lock", &describe_retention(it.retention)),
+        Action::ImportMarker(_) => return of_key(Topic::Data, "delete", "imported"),
+        Action::CompleteImport(_) => return of_key(Topic::Data, "upload", "imported"),
         Action::ImportAttributes(it) => {
-            let retention = describe_retention(it.retention);
-            return Some(of_key("object.lock", format!("imported {retention} legal_hold={}", it.legal_hold)));
+            let detail = format!("imported {} legal_hold={}", describe_retention(it.retention), it.legal_hold);
+            return of_key(Topic::OtherData, "object.lock", &detail);
         }
         Action::CreateMultipart(_) | Action::ImportMultipart(_) => {
-            return Some(of_key("multipart.create", String::new()));
+            return of_key(Topic::OtherData, "multipart.create", "");
         }
-        Action::CompleteMultipart(it) => return Some(of_key("upload", format!("parts={}", it.parts.len()))),
-        Action::AbortMultipart(_) => return Some(of_key("multipart.abort", String::new())),
-        Action::CreateBucket(it) => {
-            return Some(of_bucket("bucket.create", &format!("object_lock={}", it.object_lock)));
-        }
-        Action::DeleteBucket(_) => return Some(of_bucket("bucket.delete", "")),
+        Action::CompleteMultipart(it) => return of_key(Topic::Data, "upload", &format!("parts={}", it.parts.len())),
+        Action::AbortMultipart(_) => return of_key(Topic::OtherData, "multipart.abort", ""),
+        Action::CreateBucket(it) => return of_bucket("bucket.create", &format!("object_lock={}", it.object_lock)),
+        Action::DeleteBucket(_) => return of_bucket("bucket.delete", ""),
         Action::SetVersioning(state) if *state == i32::from(VersioningState::Enabled) => "versioning=on".to_owned(),
         Action::SetVersioning(_) => "versioning=suspended".to_owned(),
         Action::SetHistoryLimits(it) => {
@@ -90,7 +89,7 @@ fn describe(change: &Change) -> Option<Record> {
             format!("{acls} block_policy={block_policy} restrict_policy={restrict_policy}")
         }
     };
-    Some(of_bucket("bucket.set", &setting))
+    of_bucket("bucket.set", &setting)
 }
 
 fn describe_notifications(rules: &[Rule]) -> String {

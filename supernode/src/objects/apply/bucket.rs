@@ -19,11 +19,12 @@ use crate::model::buckets::settings::Configuration;
 use crate::model::buckets::update::Update;
 use crate::model::buckets::validate::validate;
 use crate::model::buckets::{create_delete, kv_store};
+use crate::model::command::LogCommand;
 use crate::model::error::ApplyError;
 use crate::model::names::{history, past_imports, subtree_totals};
 use crate::model::patches::blob;
 use crate::model::safeguard::{self, Target};
-use crate::model::trash::{expire_trash, trash_item};
+use crate::model::trash::trash_item;
 use crate::model::versions::multipart;
 use crate::model::webhooks;
 use crate::model::write::author::Address;
@@ -137,5 +138,5 @@ fn discard_some(editor: &Editor<'_>) -> Result<(), ApplyError> {
     for item in trash_item::items(at.tables, bucket.id, raft_server::row::NUMBER_MAX, ROWS_PER_STEP)? {
         trash_item::delete_permanently(at.tables, item.id, item.due.min(at.now))?;
     }
-    expire_trash::apply(at, &log::ExpireTrash { limit: 2 * ROWS_PER_STEP, purge: None, ..Default::default() }).map(drop)
+    log::ExpireTrash { limit: 2 * ROWS_PER_STEP, purge: None, ..Default::default() }.apply(at).map(drop)
 }

@@ -6,39 +6,79 @@ mod audit;
 mod bucket;
 mod copy;
 mod delete;
-pub(crate) mod expire;
+mod expire;
 pub(crate) mod multipart;
 mod request;
 
+use consensus::SpaceUse;
 use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
+use proto::names_log::v1::reply::Body as Reply;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{ChangeObjectsReply, Outcome};
+use proto::objects::v1::{Change, ChangeObjectsReply, Outcome};
 use request::Request;
 
 use crate::access::apply::public;
 use crate::core::refusal::Refusal;
 use crate::model::access::review_shares::{self, Cause};
 use crate::model::apply_context::ApplyContext;
+use crate::model::command::{ApplyResult, Declaration, Effects, LogCommand, largest};
 use crate::model::error::ApplyError;
 use crate::model::fields::caller;
+use crate::model::levels;
 
-pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeObjects) -> Result<ChangeObjectsReply, ApplyError> {
-    let caller = caller(at, command.caller)?;
-    let mut outcomes = Vec::with_capacity(command.changes.len());
-    for change in &command.changes {
-        let result = run(Request { at, caller, command, change });
-        audit::record(at, command, change, &result)?;
-        review_shares::apply(at, Cause { wall_millis: command.wall_millis, by_key: true })?;
-        outcomes.push(match result {
-            Ok(outcome) => outcome,
-            Err(ApplyError::Refused(why)) => {
-                Outcome { refusal: Some(RpcError::from(why).into()), ..Outcome::default() }
-            }
-            Err(stop) => return Err(stop),
-        });
+/// Each change has its own audit record.
+impl LogCommand for log::ChangeObjects {
+    fn declare(&self) -> Declaration<'_> {
+        let level = levels::needed_if(remembers_imports(&self.changes), levels::PAST_IMPORTS);
+        let uses = self.changes.iter().flat_map(|change| &change.action).map(space_use);
+        let space = uses.reduce(|all, next| if all == next { all } else { SpaceUse::Adds }).unwrap_or(SpaceUse::Frees);
+        // The ids in the changes are only compared, or clamped where they are looked up.
+        Declaration::without_record(level, space, [largest(self.caller, [self.wall_millis])], Effects::WATCHED)
     }
-    Ok(ChangeObjectsReply { outcomes })
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        let caller = caller(at, self.caller)?;
+        let mut outcomes = Vec::with_capacity(self.changes.len());
+        for change in &self.changes {
+            let result = run(Request { at, caller, command: self, change });
+            audit::record(at, self, change, &result)?;
+            review_shares::apply(at, Cause { wall_millis: self.wall_millis, by_key: true })?;
+            outcomes.push(match result {
+                Ok(outcome) => outcome,
+                Err(ApplyError::Refused(why)) => {
+                    Outcome { refusal: Some(RpcError::from(why).into()), ..Outcome::default() }
+                }
+                Err(stop) => return Err(stop),
+            });
+        }
+        Ok(Reply::ObjectsChanged(ChangeObjectsReply { outcomes }))
+    }
+}
+
+pub(crate) fn remembers_imports(changes: &[Change]) -> bool {
+    changes.iter().any(|change| matches!(change.action, Some(Action::RememberImports(_))))
+}
+
+fn space_use(action: &Action) -> SpaceUse {
+    let frees_if = |frees| if frees { SpaceUse::Frees } else { SpaceUse::Adds };
+    match action {
+        Action::Delete(_) | Action::AbortMultipart(_) | Action::DeleteBucket(_) => SpaceUse::Frees,
+        Action::SetNotifications(new) => frees_if(new.rules.is_empty()),
+        // Ending public access must not wait for disk space.
+        Action::SetPublicAccessBlock(_) => SpaceUse::Frees,
+        Action::SetPublicAcl(on) => frees_if(!on),
+        Action::SetPolicy(policy) => frees_if(policy.paths.is_empty()),
+        Action::SetDigests(_) | Action::CompleteMultipart(_) | Action::CompleteImport(_) => SpaceUse::Concludes,
+        // Changes of objects.
+        Action::CopyObject(_) | Action::CopyFile(_) | Action::CreateMultipart(_) => SpaceUse::Adds,
+        Action::SetTags(_) | Action::SetRetention(_) | Action::SetLegalHold(_) => SpaceUse::Adds,
+        Action::ImportMultipart(_) | Action::ImportMarker(_) | Action::ImportAttributes(_) => SpaceUse::Adds,
+        // Changes of buckets.
+        Action::CreateBucket(_) | Action::SetRequiresEncryption(_) | Action::RememberImports(_) => SpaceUse::Adds,
+        Action::SetVersioning(_) | Action::SetHistoryLimits(_) | Action::SetObjectLock(_) => SpaceUse::Adds,
+        Action::SetLifecycle(_) | Action::SetCors(_) | Action::SetBucketTags(_) => SpaceUse::Adds,
+    }
 }
 
 fn run(request: Request<'_>) -> Result<Outcome, ApplyError> {

@@ -1,24 +1,28 @@
 //! An administrator's changes to the copies across clusters: bucket policies, drains, links and the bandwidth limit.
 
 use common::error::Kind;
+use consensus::{FeatureLevel, SpaceUse};
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_replication::Change;
 use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
 
+use crate::buckets::apply::compat::{bucket_change, bucket_reply};
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
+use crate::model::audit::event::{Event, Topic};
 use crate::model::buckets::update::Update;
 use crate::model::buckets::{dropped_store, kv_store};
 use crate::model::clusters::cluster::{self, ClusterNumber};
 use crate::model::clusters::condition::{self, ClusterCondition};
 use crate::model::clusters::{backlog, cluster_link, policy, scan};
+use crate::model::command::{ApplyResult, Audit, DONE, Declaration, Effects, LogCommand, RpcReply, largest};
 use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::fields::caller;
-use crate::model::upgrade::bucket_commands::validate_cluster_policy;
+use crate::model::upgrade::bucket_commands::{of_cluster_policy, validate_cluster_policy};
 
 /// Below this rate, nodes would consider the transfers stalled.
 const BYTES_PER_SECOND_MIN: u64 = 1 << 20;
@@ -33,21 +37,59 @@ pub(crate) enum ValidatedChange {
     Link { ends: [ClusterNumber; 2], is_linked: bool },
 }
 
-pub(crate) fn apply(at: ApplyContext<'_>, command: &log::ChangeReplication) -> Result<log::Done, ApplyError> {
-    check(caller(at, command.caller)?, Action::Administer("change the replication between clusters"))?;
-    let change = command.change.as_ref().ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "the command is empty"))?;
-    match validate(at.tables, change)? {
-        ValidatedChange::Unchanged => {}
-        ValidatedChange::Policy(update) => update.write(at)?,
-        ValidatedChange::Drain(to) => {
-            condition::set(at.tables, &to)?;
-            scan::restart(at.tables)?;
+impl LogCommand for log::ChangeReplication {
+    fn declare(&self) -> Declaration<'_> {
+        // `validate` checks the limit.
+        let Self { caller, ref change } = *self;
+        Declaration {
+            level: FeatureLevel::FIRST,
+            space: SpaceUse::Frees,
+            largest_number: largest(caller, []),
+            audit: Audit::of(caller, move |_| Ok(change.as_ref().map_or_else(Event::empty, describe))),
+            effects: Effects::WATCHED,
+            reply: RpcReply::built(move |at, _, proposed| match change {
+                Some(Change::Policy(policy)) => bucket_reply(at, caller, &policy.bucket),
+                Some(Change::Drain(_) | Change::CancelDrain(_) | Change::RetireDrained(_)) => Ok(proposed),
+                Some(Change::Link(_) | Change::BytesPerSecondMax(_)) | None => Ok(proposed),
+            }),
         }
-        ValidatedChange::Retire(number) => cluster::retire(at.tables, number)?,
-        ValidatedChange::Limit(rate) => counter::COPY_RATE_MAX.set(at.tables, rate)?,
-        ValidatedChange::Link { ends, is_linked } => cluster_link::set(at.tables, ends, is_linked)?,
     }
-    Ok(log::Done {})
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        check(caller(at, self.caller)?, Action::Administer("change the replication between clusters"))?;
+        let change =
+            self.change.as_ref().ok_or_else(|| Refusal::invalid(ErrorCode::Invalid, "the command is empty"))?;
+        match validate(at.tables, change)? {
+            ValidatedChange::Unchanged => {}
+            ValidatedChange::Policy(update) => update.write(at)?,
+            ValidatedChange::Drain(to) => {
+                condition::set(at.tables, &to)?;
+                scan::restart(at.tables)?;
+            }
+            ValidatedChange::Retire(number) => cluster::retire(at.tables, number)?,
+            ValidatedChange::Limit(rate) => counter::COPY_RATE_MAX.set(at.tables, rate)?,
+            ValidatedChange::Link { ends, is_linked } => cluster_link::set(at.tables, ends, is_linked)?,
+        }
+        Ok(DONE)
+    }
+}
+
+fn describe(change: &Change) -> Event {
+    let of_cluster = |action, name: &str, detail| Topic::Settings.event(action, "", &format!("cluster:{name}"), detail);
+    match change {
+        Change::Policy(it) => bucket_change(&it.bucket, &of_cluster_policy(it)),
+        Change::Drain(name) => of_cluster("cluster.drain", name, ""),
+        Change::CancelDrain(name) => of_cluster("cluster.drain", name, "cancel"),
+        Change::RetireDrained(name) => of_cluster("cluster.retire", name, "drained"),
+        Change::Link(it) => {
+            let action = if it.unlink { "cluster.unlink" } else { "cluster.link" };
+            of_cluster(action, &it.first, &format!("cluster={}", it.second))
+        }
+        Change::BytesPerSecondMax(0) => Topic::Settings.event("replication.limit", "", "", "none"),
+        Change::BytesPerSecondMax(rate) => {
+            Topic::Settings.event("replication.limit", "", "", &format!("bytes_per_second={rate}"))
+        }
+    }
 }
 
 /// Checks `change` without writing anything.

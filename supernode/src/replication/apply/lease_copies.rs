@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use common::lifecycle::Session as State;
 use common::time::ClusterTime;
+use consensus::{FeatureLevel, SpaceUse};
 use proto::names_log::v1 as log;
 use rusqlite::Connection;
 
@@ -14,7 +15,7 @@ use crate::model::apply_context::ApplyContext;
 use crate::model::clusters::backlog::{self, Task};
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::reconcile::Reconciler;
-use crate::model::error::ApplyError;
+use crate::model::command::{ApplyResult, DONE, Declaration, Effects, LogCommand};
 use crate::model::fields::cluster;
 use crate::model::uploads::session::{self, End, UploadSession};
 use crate::uploads::apply::open_upload::open_internal;
@@ -26,26 +27,33 @@ const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// How often the sessions of running copies are renewed, so that they do not expire.
 const RENEWAL_PERIOD: Duration = Duration::from_secs(10);
 
-pub(crate) fn apply(at: ApplyContext<'_>, command: &log::LeaseCopies) -> Result<log::Done, ApplyError> {
-    let cluster = cluster(at, &command.cluster_id)?;
-    let reconciler = Reconciler::new(at.tables, at.now)?;
-    for task in backlog::running(at.tables, cluster.number)? {
-        if let Some(open) = open_session(at.tables, task)? {
-            if command.running.contains(&open.id.get()) {
-                session::touch(at.tables, open.id, open.login, at.now)?;
-                continue;
+impl LogCommand for log::LeaseCopies {
+    fn declare(&self) -> Declaration<'_> {
+        let Self { cluster_id: _, running: _ } = self;
+        Declaration::without_record(FeatureLevel::FIRST, SpaceUse::Concludes, [], Effects::WATCHED)
+    }
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        let cluster = cluster(at, &self.cluster_id)?;
+        let reconciler = Reconciler::new(at.tables, at.now)?;
+        for task in backlog::running(at.tables, cluster.number)? {
+            if let Some(open) = open_session(at.tables, task)? {
+                if self.running.contains(&open.id.get()) {
+                    session::touch(at.tables, open.id, open.login, at.now)?;
+                    continue;
+                }
+                session::end(at.tables, &open, &End::Aborted { recorded: false }, at.now)?;
             }
-            session::end(at.tables, &open, &End::Aborted { recorded: false }, at.now)?;
+            let longest = BACKOFF_MAX + Duration::from_secs(task.size_bytes >> 20);
+            let due = at.now + BACKOFF_FIRST.saturating_mul(2_u32.saturating_pow(task.failures)).min(longest);
+            backlog::set(at.tables, Task { upload: None, due, failures: task.failures.saturating_add(1), ..task })?;
+            reconciler.reconcile(task.version)?;
         }
-        let longest = BACKOFF_MAX + Duration::from_secs(task.size_bytes >> 20);
-        let due = at.now + BACKOFF_FIRST.saturating_mul(2_u32.saturating_pow(task.failures)).min(longest);
-        backlog::set(at.tables, Task { upload: None, due, failures: task.failures.saturating_add(1), ..task })?;
-        reconciler.reconcile(task.version)?;
+        for task in backlog::due(at.tables, cluster.number, at.now)? {
+            backlog::set(at.tables, Task { upload: Some(open_internal(at, &cluster)?), ..task })?;
+        }
+        Ok(DONE)
     }
-    for task in backlog::due(at.tables, cluster.number, at.now)? {
-        backlog::set(at.tables, Task { upload: Some(open_internal(at, &cluster)?), ..task })?;
-    }
-    Ok(log::Done {})
 }
 
 /// Whether the command has anything to do for the cluster `target`.

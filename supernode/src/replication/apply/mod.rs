@@ -2,4 +2,4 @@
 
 pub(crate) mod change_replication;
 pub(crate) mod lease_copies;
-pub(crate) mod plan_copies;
+mod plan_copies;

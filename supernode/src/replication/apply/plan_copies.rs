@@ -1,5 +1,6 @@
 //! Records the leader's observations of clusters and of their copies, and advances the scans that fill the backlog.
 
+use consensus::SpaceUse;
 use proto::names_log::v1 as log;
 
 use crate::model::apply_context::ApplyContext;
@@ -7,36 +8,48 @@ use crate::model::clusters::condition::{self, ClusterCondition};
 use crate::model::clusters::location::{self, Location};
 use crate::model::clusters::reconcile::Reconciler;
 use crate::model::clusters::{policy, scan};
+use crate::model::command::{ApplyResult, DONE, Declaration, Effects, LogCommand};
+use crate::model::levels;
 
 /// Maximum number of versions that one command scans.
 const SCAN_MAX: u32 = 1000;
 
-pub(crate) fn apply(at: ApplyContext<'_>, command: &log::PlanCopies) -> rusqlite::Result<log::Done> {
-    let mut damaged = Vec::new();
-    for known in condition::all(at.tables)? {
-        let Some(seen) = command.conditions.iter().find(|seen| seen.cluster_id.as_ref() == known.id.bytes()) else {
-            continue;
-        };
-        if (seen.reports, seen.dead, seen.weight > 0) != (known.reports, known.dead, known.weight > 0) {
-            scan::restart_backlog(at.tables)?;
-        }
-        if seen.dead != known.dead && policy::count_replicated(at.tables)? > 0 {
-            scan::restart(at.tables)?;
-        }
-        for stored_as in &seen.damaged {
-            if let Some(found) = location::newly_damaged(at.tables, known.number, *stored_as)? {
-                location::set(at.tables, Location { damaged: true, ..found })?;
-                damaged.push(found.version);
+impl LogCommand for log::PlanCopies {
+    fn declare(&self) -> Declaration<'_> {
+        // `location.rs` checks the ids of damaged files.
+        let Self { conditions, scan_limit: _, verdicts } = self;
+        let verifies = !verdicts.is_empty() || conditions.iter().any(|seen| seen.dead);
+        let level = levels::needed_if(verifies, levels::VERIFIED_COPIES);
+        Declaration::without_record(level, SpaceUse::Concludes, verdicts.iter().map(|it| it.version), Effects::NONE)
+    }
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        let mut damaged = Vec::new();
+        for known in condition::all(at.tables)? {
+            let Some(seen) = self.conditions.iter().find(|seen| seen.cluster_id.as_ref() == known.id.bytes()) else {
+                continue;
+            };
+            if (seen.reports, seen.dead, seen.weight > 0) != (known.reports, known.dead, known.weight > 0) {
+                scan::restart_backlog(at.tables)?;
             }
+            if seen.dead != known.dead && policy::count_replicated(at.tables)? > 0 {
+                scan::restart(at.tables)?;
+            }
+            for stored_as in &seen.damaged {
+                if let Some(found) = location::newly_damaged(at.tables, known.number, *stored_as)? {
+                    location::set(at.tables, Location { damaged: true, ..found })?;
+                    damaged.push(found.version);
+                }
+            }
+            let changed = ClusterCondition { reports: seen.reports, dead: seen.dead, weight: seen.weight, ..known };
+            condition::set(at.tables, &changed)?;
         }
-        let changed = ClusterCondition { reports: seen.reports, dead: seen.dead, weight: seen.weight, ..known };
-        condition::set(at.tables, &changed)?;
+        let reconciler = Reconciler::new(at.tables, at.now)?;
+        damaged.into_iter().try_for_each(|version| reconciler.reconcile(version).map(drop))?;
+        self.verdicts.iter().try_for_each(|verdict| reconciler.apply_verdict(verdict))?;
+        if self.scan_limit > 0 {
+            scan::advance(at.tables, &reconciler, self.scan_limit.min(SCAN_MAX))?;
+        }
+        Ok(DONE)
     }
-    let reconciler = Reconciler::new(at.tables, at.now)?;
-    damaged.into_iter().try_for_each(|version| reconciler.reconcile(version).map(drop))?;
-    command.verdicts.iter().try_for_each(|verdict| reconciler.apply_verdict(verdict))?;
-    if command.scan_limit > 0 {
-        scan::advance(at.tables, &reconciler, command.scan_limit.min(SCAN_MAX))?;
-    }
-    Ok(log::Done {})
 }

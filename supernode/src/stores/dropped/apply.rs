@@ -7,6 +7,7 @@
 //! name, so a restore under the old name never finds the keys of another store.
 
 use common::error::Kind;
+use consensus::{FeatureLevel, SpaceUse};
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use raft_server::row::{self, sql};
@@ -22,6 +23,7 @@ use crate::model::buckets::create_delete;
 use crate::model::buckets::dropped_store::{self, DroppedStore};
 use crate::model::buckets::kv_store::{self, KvStore};
 use crate::model::clusters::cluster::{self, ClusterNumber};
+use crate::model::command::{ApplyResult, DONE, Declaration, Effects, LogCommand};
 use crate::model::error::ApplyError;
 use crate::model::{counter, fields};
 use crate::stores::apply::{check_new, insert_bucket, validate_name};
@@ -104,26 +106,40 @@ pub(crate) fn restore(
 
 /// Purges the stores that are due. A window that a recovery has suspended starts again in full, because the lost
 /// history may have restored the store.
-pub(crate) fn expire(at: ApplyContext<'_>, command: &log::ExpireStores) -> Result<log::Done, ApplyError> {
-    if !dropped_store::may_expire(at.tables)? {
-        return Ok(log::Done {});
+impl LogCommand for log::ExpireStores {
+    fn declare(&self) -> Declaration<'_> {
+        let Self { window_millis: _ } = self;
+        Declaration::without_record(FeatureLevel::FIRST, SpaceUse::Frees, [], Effects::WATCHED)
     }
-    for store in dropped_store::all(at.tables)? {
-        if store.due_in_millis(at.now, command.window_millis) == Some(0) {
-            purge_dropped(at.tables, &store)?;
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        if !dropped_store::may_expire(at.tables)? {
+            return Ok(DONE);
         }
+        for store in dropped_store::all(at.tables)? {
+            if store.due_in_millis(at.now, self.window_millis) == Some(0) {
+                purge_dropped(at.tables, &store)?;
+            }
+        }
+        let statement = "UPDATE kv_dropped SET window_start_millis = ?1 WHERE window_start_millis IS NULL";
+        row::execute(at.tables, statement, [sql(at.now)])?;
+        Ok(DONE)
     }
-    let statement = "UPDATE kv_dropped SET window_start_millis = ?1 WHERE window_start_millis IS NULL";
-    row::execute(at.tables, statement, [sql(at.now)])?;
-    Ok(log::Done {})
 }
 
 /// Deletes tombstones of one cluster.
-pub(crate) fn forget(at: ApplyContext<'_>, command: &log::ForgetStores) -> Result<log::Done, ApplyError> {
-    let cluster = fields::cluster(at, &command.cluster_id)?.number;
-    let statement = "DELETE FROM kv_tombstones WHERE cluster = ?1 AND store_id = ?2";
-    command.store_ids.iter().try_for_each(|id| row::execute(at.tables, statement, (sql(cluster), sql(*id))))?;
-    Ok(log::Done {})
+impl LogCommand for log::ForgetStores {
+    fn declare(&self) -> Declaration<'_> {
+        let Self { cluster_id: _, store_ids } = self;
+        Declaration::without_record(FeatureLevel::FIRST, SpaceUse::Frees, store_ids.iter().copied(), Effects::WATCHED)
+    }
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        let cluster = fields::cluster(at, &self.cluster_id)?.number;
+        let statement = "DELETE FROM kv_tombstones WHERE cluster = ?1 AND store_id = ?2";
+        self.store_ids.iter().try_for_each(|id| row::execute(at.tables, statement, (sql(cluster), sql(*id))))?;
+        Ok(DONE)
+    }
 }
 
 /// The store of another user is reported as missing (P9).

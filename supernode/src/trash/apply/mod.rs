@@ -1,4 +1,4 @@
 //! The log commands for the trash.
 
-pub(crate) mod empty_trash;
-pub(crate) mod restore_trash;
+mod empty_trash;
+mod restore_trash;

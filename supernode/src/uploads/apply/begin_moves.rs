@@ -13,7 +13,9 @@ use std::time::Duration;
 
 use common::ids::VersionId;
 use common::lifecycle::Session as State;
+use consensus::{FeatureLevel, SpaceUse};
 use proto::names_log::v1 as log;
+use proto::names_log::v1::reply::Body as Reply;
 
 use super::open_upload::open_internal;
 use crate::core::refusal::Refusal;
@@ -21,8 +23,8 @@ use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::Cluster;
 use crate::model::clusters::policy;
+use crate::model::command::{ApplyResult, Declaration, Effects, LogCommand};
 use crate::model::counter;
-use crate::model::error::ApplyError;
 use crate::model::fields::cluster;
 use crate::model::uploads::moves::{self, UnfinishedMove};
 use crate::model::uploads::session::{self, End};
@@ -38,44 +40,52 @@ const ROWS_PER_COMMAND_MAX: u32 = 1000;
 /// least two copies when the names group acknowledged it, and a move must keep that guarantee.
 const COPIES_MIN: u32 = 2;
 
-pub(crate) fn apply(at: ApplyContext<'_>, command: &log::BeginMoves) -> Result<log::Moves, ApplyError> {
-    let cluster = cluster(at, &command.cluster_id)?;
-    if cluster.retired {
-        return Err(Refusal::retired(&cluster.name).into());
+impl LogCommand for log::BeginMoves {
+    fn declare(&self) -> Declaration<'_> {
+        let Self { cluster_id: _, kept_bytes_max: _, lease_millis: _ } = self;
+        // A move adds a few rows, and then frees those of its content.
+        Declaration::without_record(FeatureLevel::FIRST, SpaceUse::Concludes, [], Effects::WATCHED)
     }
-    let mut excess = counter::INLINE_BYTES.get(at.tables)?.saturating_sub(command.kept_bytes_max);
-    let unfinished = moves::unfinished(at.tables, UNFINISHED_MAX)?;
-    let mut room = UNFINISHED_MAX.saturating_sub(unfinished.len());
-    let mut begun = Vec::new();
-    for earlier in unfinished {
-        if excess == 0 || begun.len() == MOVES_PER_COMMAND_MAX {
-            return Ok(log::Moves { moves: begun });
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        let cluster = cluster(at, &self.cluster_id)?;
+        if cluster.retired {
+            return Err(Refusal::retired(&cluster.name).into());
         }
-        // Skip a file if the cluster policy of its bucket cannot be met. The move would be refused again, and must not
-        // block the files of other buckets.
-        if let Some(file) = version::by_id(at.tables, earlier.version)?
-            && !policy::is_attainable(at.tables, policy::of(at.tables, file.bucket)?)?
-        {
-            continue;
+        let mut excess = counter::INLINE_BYTES.get(at.tables)?.saturating_sub(self.kept_bytes_max);
+        let unfinished = moves::unfinished(at.tables, UNFINISHED_MAX)?;
+        let mut room = UNFINISHED_MAX.saturating_sub(unfinished.len());
+        let mut begun = Vec::new();
+        for earlier in unfinished {
+            if excess == 0 || begun.len() == MOVES_PER_COMMAND_MAX {
+                return Ok(Reply::Moves(log::Moves { moves: begun }));
+            }
+            // Skip a file if the cluster policy of its bucket cannot be met. The move would be refused again, and must
+            // not block the files of other buckets.
+            if let Some(file) = version::by_id(at.tables, earlier.version)?
+                && !policy::is_attainable(at.tables, policy::of(at.tables, file.bucket)?)?
+            {
+                continue;
+            }
+            excess = excess.saturating_sub(earlier.size_bytes);
+            if abort_if_overdue(at, earlier, Duration::from_millis(self.lease_millis))? {
+                begun.push(begin(at, &cluster, earlier.version)?);
+            }
         }
-        excess = excess.saturating_sub(earlier.size_bytes);
-        if abort_if_overdue(at, earlier, Duration::from_millis(command.lease_millis))? {
-            begun.push(begin(at, &cluster, earlier.version)?);
+        let mut reached = VersionId::new(counter::MOVED_UP_TO.get(at.tables)?);
+        for (version, size_bytes) in content::sizes_after(at.tables, reached, ROWS_PER_COMMAND_MAX)? {
+            if excess == 0 || room == 0 || begun.len() == MOVES_PER_COMMAND_MAX {
+                break;
+            }
+            reached = version;
+            if size_bytes > 0 {
+                (excess, room) = (excess.saturating_sub(size_bytes), room - 1);
+                begun.push(begin(at, &cluster, version)?);
+            }
         }
+        counter::MOVED_UP_TO.raise(at.tables, reached.get())?;
+        Ok(Reply::Moves(log::Moves { moves: begun }))
     }
-    let mut reached = VersionId::new(counter::MOVED_UP_TO.get(at.tables)?);
-    for (version, size_bytes) in content::sizes_after(at.tables, reached, ROWS_PER_COMMAND_MAX)? {
-        if excess == 0 || room == 0 || begun.len() == MOVES_PER_COMMAND_MAX {
-            break;
-        }
-        reached = version;
-        if size_bytes > 0 {
-            (excess, room) = (excess.saturating_sub(size_bytes), room - 1);
-            begun.push(begin(at, &cluster, version)?);
-        }
-    }
-    counter::MOVED_UP_TO.raise(at.tables, reached.get())?;
-    Ok(log::Moves { moves: begun })
 }
 
 /// Aborts the upload of a move if it has been open for `lease`. Returns true if the upload was aborted or had already

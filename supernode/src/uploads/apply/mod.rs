@@ -1,9 +1,9 @@
 //! The log commands for uploads.
 
-pub(crate) mod abandoned_uploads;
-pub(crate) mod abort_upload;
-pub(crate) mod begin_moves;
-pub(crate) mod expire_sessions;
+mod abandoned_uploads;
+mod abort_upload;
+mod begin_moves;
+mod expire_sessions;
 mod finish_move;
 pub(crate) mod forget;
 pub(crate) mod mount_target;
@@ -12,5 +12,6 @@ pub(crate) mod open_upload;
 pub(crate) mod opening;
 pub(crate) mod plan;
 pub(crate) mod publish;
-pub(crate) mod put_file;
+mod put_file;
+pub(crate) mod requirements;
 pub(crate) mod save_progress;

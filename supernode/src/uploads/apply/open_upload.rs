@@ -8,9 +8,11 @@ use common::error::Kind;
 use common::ids::{ClusterGeneration, IdempotencyKey, UploadId, UserId, VersionId};
 use common::lifecycle::Session as State;
 use common::time::ClusterTime;
+use consensus::SpaceUse;
 use proto::error::ErrorCode;
 use proto::mounts::v1::MountWrite;
 use proto::names_log::v1 as log;
+use proto::names_log::v1::reply::Body as Reply;
 use proto::objects::v1::Write;
 use proto::rights::Rights;
 use proto::ticket::Principal;
@@ -27,8 +29,10 @@ use crate::model::access::rules::Permit;
 use crate::model::access::user::{self, User};
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::audit_log;
+use crate::model::audit::event::Topic;
 use crate::model::clusters::cluster::{self, Cluster, ClusterNumber};
 use crate::model::clusters::policy;
+use crate::model::command::{ApplyResult, Audit, Declaration, Effects, LogCommand, RpcReply};
 use crate::model::error::ApplyError;
 use crate::model::fields::{parse_cluster_id, parse_key, parse_path};
 use crate::model::uploads::session::{self, UploadSession, UploadTerms};
@@ -38,25 +42,39 @@ use crate::model::write::new_version::NewVersion;
 use crate::model::write::writer::Timing;
 use crate::model::{counter, requests};
 use crate::uploads::apply::mount_upload;
+use crate::uploads::apply::requirements::{largest_in_upload, level_of_upload};
 
-pub(crate) fn apply(at: ApplyContext<'_>, command: log::OpenUpload) -> Result<log::UploadState, ApplyError> {
-    let (user, caller) = user::caller(at.tables, command.caller)?;
-    let key = parse_key(&command.idempotency_key)?;
-    if let Some(found) = session::by_key(at.tables, caller.id, key)? {
-        return answer_retry(at, caller, &found, &command);
+impl LogCommand for log::OpenUpload {
+    fn declare(&self) -> Declaration<'_> {
+        Declaration {
+            level: level_of_upload(self),
+            space: SpaceUse::Adds,
+            largest_number: largest_in_upload(self),
+            audit: Audit::of(self.caller, move |_| Ok(Topic::Data.event("upload", &self.path, "", ""))),
+            effects: Effects::WATCHED,
+            reply: RpcReply::Proposed,
+        }
     }
-    admit_key(at, &command)??;
-    let terms = check_opening(at, &user, caller, &command)?;
-    let cluster = chosen_cluster(at, &command)?;
-    let id = counter::next_upload_id(at.tables)?;
-    let session = UploadSession {
-        charged_to: terms.charged_to.unwrap_or(user.id),
-        reserved_bytes: reservation(&command),
-        ..new_session(at, id, caller.id, key, cluster.number, cluster.generation, &command)
-    };
-    session::insert(at.tables, &session)?;
-    audit_log::save_source(at.tables, id, command.source)?;
-    Ok(session.reply(Some(cluster.id), terms, true))
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        let (user, caller) = user::caller(at.tables, self.caller)?;
+        let key = parse_key(&self.idempotency_key)?;
+        if let Some(found) = session::by_key(at.tables, caller.id, key)? {
+            return answer_retry(at, caller, &found, self).map(Reply::Upload);
+        }
+        admit_key(at, self)??;
+        let terms = check_opening(at, &user, caller, self)?;
+        let cluster = chosen_cluster(at, self)?;
+        let id = counter::next_upload_id(at.tables)?;
+        let session = UploadSession {
+            charged_to: terms.charged_to.unwrap_or(user.id),
+            reserved_bytes: reservation(self),
+            ..new_session(at, id, caller.id, key, cluster.number, cluster.generation, self)
+        };
+        session::insert(at.tables, &session)?;
+        audit_log::save_source(at.tables, id, self.source.clone())?;
+        Ok(Reply::Upload(session.reply(Some(cluster.id), terms, true)))
+    }
 }
 
 /// Opens an internal upload for moving or copying an existing file to `cluster`. The upload belongs to no user.

@@ -6,14 +6,18 @@
 //! as lost (P4).
 
 use common::ids::{ClusterGeneration, UploadId, UserId};
+use consensus::{FeatureLevel, SpaceUse};
 use proto::names_log::v1 as log;
+use proto::names_log::v1::reply::Body as Reply;
 use proto::rights::Rights;
 
 use super::open_upload;
+use super::requirements::{largest_in_opening, level_of_openings};
 use crate::model::access::{rules, user};
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::audit_log;
 use crate::model::clusters::cluster;
+use crate::model::command::{ApplyResult, DONE, Declaration, Effects, LogCommand};
 use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::fields::{parse_cluster_id, parse_key, parse_path};
@@ -69,25 +73,30 @@ pub(super) fn find(
 }
 
 /// Inserts rows for long-lived sessions, with their reservations.
-pub(crate) fn record(at: ApplyContext<'_>, command: &log::RecordUploads) -> Result<log::Done, ApplyError> {
-    for opening in &command.openings {
-        let id = UploadId::new(opening.upload_id);
-        match find(at, id, Some(opening))? {
-            SessionLookup::Unrecorded(session) => {
-                let reserved_bytes = opening.upload.as_ref().map_or(0, open_upload::reservation);
-                let session = UploadSession { reserved_bytes, charged_to: owner(at, &session)?, ..session };
-                session::insert(at.tables, &session)?;
-                audit_log::save_source(
-                    at.tables,
-                    id,
-                    opening.upload.as_ref().and_then(|upload| upload.source.clone()),
-                )?;
-            }
-            SessionLookup::KeyTaken => lost::add(at.tables, id.get(), id.get(), at.now)?,
-            SessionLookup::Recorded(_) | SessionLookup::Lost | SessionLookup::Nothing => {}
-        }
+impl LogCommand for log::RecordUploads {
+    fn declare(&self) -> Declaration<'_> {
+        let Self { openings } = self;
+        let numbers = openings.iter().map(largest_in_opening);
+        Declaration::without_record(level_of_openings(openings), SpaceUse::Adds, numbers, Effects::NONE)
     }
-    Ok(log::Done {})
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        for opening in &self.openings {
+            let id = UploadId::new(opening.upload_id);
+            match find(at, id, Some(opening))? {
+                SessionLookup::Unrecorded(session) => {
+                    let reserved_bytes = opening.upload.as_ref().map_or(0, open_upload::reservation);
+                    let session = UploadSession { reserved_bytes, charged_to: owner(at, &session)?, ..session };
+                    session::insert(at.tables, &session)?;
+                    let source = opening.upload.as_ref().and_then(|upload| upload.source.clone());
+                    audit_log::save_source(at.tables, id, source)?;
+                }
+                SessionLookup::KeyTaken => lost::add(at.tables, id.get(), id.get(), at.now)?,
+                SessionLookup::Recorded(_) | SessionLookup::Lost | SessionLookup::Nothing => {}
+            }
+        }
+        Ok(DONE)
+    }
 }
 
 /// The user whose quota the session counts against: the owner of its bucket, or the uploader if that bucket is gone.
@@ -107,14 +116,28 @@ fn owner(at: ApplyContext<'_>, session: &UploadSession) -> Result<UserId, ApplyE
 }
 
 /// Marks upload ids of earlier epochs as lost if they have no row. A large backlog takes several commands.
-pub(crate) fn close(at: ApplyContext<'_>) -> Result<log::Worked, ApplyError> {
-    let more = lost::close(at.tables, NUMBERS_PER_COMMAND_MAX, at.now)?;
-    Ok(log::Worked { count: 0, more, bytes: 0 })
+impl LogCommand for log::CloseUploads {
+    fn declare(&self) -> Declaration<'_> {
+        let Self {} = self;
+        Declaration::without_record(FeatureLevel::FIRST, SpaceUse::Frees, [], Effects::WATCHED)
+    }
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        let more = lost::close(at.tables, NUMBERS_PER_COMMAND_MAX, at.now)?;
+        Ok(Reply::Worked(log::Worked { count: 0, more, bytes: 0 }))
+    }
 }
 
-pub(crate) fn reserve(at: ApplyContext<'_>, command: &log::ReserveUploads) -> Result<log::Reserved, ApplyError> {
-    counter::UPLOADS_CLOSED.raise(at.tables, command.closed_up_to)?;
-    let count = command.count.clamp(1, NUMBERS_PER_COMMAND_MAX);
-    let last = counter::UPLOAD.advance(at.tables, count)?;
-    Ok(log::Reserved { first: last - (count - 1), last })
+impl LogCommand for log::ReserveUploads {
+    fn declare(&self) -> Declaration<'_> {
+        let Self { count: _, closed_up_to } = *self;
+        Declaration::without_record(FeatureLevel::FIRST, SpaceUse::Frees, [closed_up_to], Effects::NONE)
+    }
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        counter::UPLOADS_CLOSED.raise(at.tables, self.closed_up_to)?;
+        let count = self.count.clamp(1, NUMBERS_PER_COMMAND_MAX);
+        let last = counter::UPLOAD.advance(at.tables, count)?;
+        Ok(Reply::Reserved(log::Reserved { first: last - (count - 1), last }))
+    }
 }

@@ -7,15 +7,19 @@
 use common::error::Kind;
 use common::ids::{ClusterGeneration, Digest, UploadId};
 use common::lifecycle::Session as State;
+use consensus::SpaceUse;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
+use proto::names_log::v1::reply::Body as Reply;
 use raft_server::row::NUMBER_MAX;
 
 use super::finish_move;
 use super::open_upload::mount_write;
 use super::opening::{self, SessionLookup};
+use super::requirements::{largest_in_opening, level_of_openings};
 use crate::core::limits::VERSION_BYTES_MAX;
 use crate::core::refusal::Refusal;
+use crate::model::access::review_shares::Cause;
 use crate::model::access::{expiry, user};
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::{audit_log, audit_record};
@@ -23,10 +27,11 @@ use crate::model::backups::recovery;
 use crate::model::clusters::cluster::Cluster;
 use crate::model::clusters::held::HeldUpload;
 use crate::model::clusters::replicate::{self, Progress};
-use crate::model::counter;
+use crate::model::command::{ApplyResult, Declaration, Effects, LogCommand};
 use crate::model::delegations::commands::{OnConflict, watch};
 use crate::model::error::{ApplyError, split_refusal};
 use crate::model::fields::{cluster, parse_path};
+use crate::model::names::change_time::OTHER_MOUNT;
 use crate::model::patches::fold;
 use crate::model::uploads::lost;
 use crate::model::uploads::session::{self, End, UploadSession};
@@ -35,8 +40,46 @@ use crate::model::write::author::Author;
 use crate::model::write::edits::Basis;
 use crate::model::write::new_version::{Credit, NewVersion};
 use crate::model::write::writer::Timing;
+use crate::model::{command_cache, counter, levels};
 use crate::uploads::apply::mount_upload;
 use crate::uploads::apply::plan::Plan;
+
+/// Each upload has its own audit record.
+impl LogCommand for log::Publish {
+    fn declare(&self) -> Declaration<'_> {
+        // `apply` checks the recorded ids before it looks them up, and the integers of each item.
+        let Self { cluster_id: _, generation, items, outcomes_recorded: _, trash_keep_millis: _ } = self;
+        let openings = items.iter().flat_map(|item| {
+            let log::PublishItem {
+                upload_id: _,
+                size: _,
+                digest: _,
+                modified_wall_millis: _,
+                replica: _,
+                kept: _,
+                opening,
+            } = item;
+            opening
+        });
+        let has_chunk_sizes = items.iter().flat_map(|item| &item.kept).any(|kept| kept.chunk_bytes > 0);
+        let level = level_of_openings(openings.clone()).max(levels::needed_if(has_chunk_sizes, levels::FOLD_RULES));
+        // Without items, the cluster only reports its recorded outcomes, whose sessions can then be deleted.
+        let space = if items.is_empty() { SpaceUse::Frees } else { SpaceUse::Concludes };
+        let wall_millis = items.last().map_or(0, |item| item.modified_wall_millis);
+        let effects = Effects {
+            // `decide` undoes only the uploads that conflict.
+            on_conflict: OnConflict::Keep,
+            writer: (!items.is_empty()).then_some(OTHER_MOUNT),
+            link_review: Some(Cause { wall_millis, by_key: false }),
+            ..Effects::WATCHED
+        };
+        Declaration::without_record(level, space, openings.map(largest_in_opening).chain([*generation]), effects)
+    }
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        command_cache::run(at.tables, || apply(at, self)).map(Reply::Outcomes)
+    }
+}
 
 pub(crate) fn apply(at: ApplyContext<'_>, command: &log::Publish) -> Result<log::PublishOutcomes, ApplyError> {
     let cluster = cluster(at, &command.cluster_id)?;

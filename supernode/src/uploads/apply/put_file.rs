@@ -5,23 +5,56 @@
 
 use common::ids::{ClusterGeneration, UploadId};
 use common::lifecycle::Session as State;
+use consensus::{FeatureLevel, SpaceUse};
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
+use proto::names_log::v1::reply::Body as Reply;
 
 use super::open_upload::{admit_key, answer_retry, new_session};
 use super::publish::plan;
+use super::requirements::{largest_in_upload, level_of_upload};
 use crate::core::refusal::Refusal;
 use crate::model::access::user;
 use crate::model::apply_context::ApplyContext;
+use crate::model::audit::audit_record::upload_event;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::clusters::cluster::ClusterNumber;
-use crate::model::counter;
+use crate::model::command::{ApplyResult, Audit, Declaration, Effects, LogCommand, RpcReply};
 use crate::model::error::ApplyError;
 use crate::model::fields::parse_key;
 use crate::model::uploads::session::{self, End, UploadSession, UploadTerms};
 use crate::model::versions::content::{self, InlineStorage, check_inline};
+use crate::model::{command_cache, counter};
 
-pub(crate) fn apply(at: ApplyContext<'_>, command: &log::PutFile) -> Result<log::UploadState, ApplyError> {
+impl LogCommand for log::PutFile {
+    fn declare(&self) -> Declaration<'_> {
+        let Self {
+            upload,
+            content,
+            digest: _,
+            modified_wall_millis,
+            trash_keep_millis: _,
+            copies: _,
+            inline_bytes_max: _,
+        } = self;
+        Declaration {
+            level: upload.as_ref().map_or(FeatureLevel::FIRST, level_of_upload),
+            space: SpaceUse::Adds,
+            largest_number: upload.as_ref().map_or(0, largest_in_upload).max(*modified_wall_millis),
+            audit: upload.as_ref().map_or(Audit::None, |upload| {
+                Audit::of(upload.caller, move |_| Ok(upload_event(&upload.path, content.len() as u64)))
+            }),
+            effects: Effects::WATCHED,
+            reply: RpcReply::Proposed,
+        }
+    }
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        command_cache::run(at.tables, || apply(at, self)).map(Reply::Upload)
+    }
+}
+
+fn apply(at: ApplyContext<'_>, command: &log::PutFile) -> Result<log::UploadState, ApplyError> {
     let upload =
         command.upload.as_ref().ok_or_else(|| Refusal::invalid(ErrorCode::Key, "the command has no upload"))?;
     let (_, caller) = user::caller(at.tables, upload.caller)?;

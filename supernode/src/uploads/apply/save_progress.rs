@@ -4,13 +4,14 @@
 use common::error::Kind;
 use common::ids::UploadId;
 use common::lifecycle::Session as State;
+use consensus::{FeatureLevel, SpaceUse};
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use raft_server::row::{self, TableRow, sql};
 
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
-use crate::model::error::ApplyError;
+use crate::model::command::{ApplyResult, DONE, Declaration, Effects, LogCommand, largest};
 use crate::model::fields;
 use crate::model::uploads::session;
 use crate::uploads::progress::{self, Progress};
@@ -22,35 +23,44 @@ const PARTS_PER_UPLOAD_MAX: u32 = 16_384;
 /// No quota covers stored progress, so this limit keeps one user from filling the supernodes' disks (P10).
 const USER_BYTES_MAX: u64 = 256 << 20;
 
-pub(crate) fn apply(at: ApplyContext<'_>, command: &log::SaveProgress) -> Result<log::Done, ApplyError> {
-    let caller = fields::caller(at, command.caller)?;
-    validate(command)?;
-    let (upload, user) = (UploadId::new(command.upload_id), caller.id);
-    let session = progress::authorize(at.tables, caller, upload)?;
-    if session.state != State::Open {
-        return Err(Refusal::new(Kind::Conflict, ErrorCode::UploadEnded, format!("upload {upload} has ended")).into());
+impl LogCommand for log::SaveProgress {
+    fn declare(&self) -> Declaration<'_> {
+        let Self { caller, upload_id, from_offset: _, to_offset, header: _, parts: _ } = *self;
+        let number = largest(caller, [upload_id, to_offset]);
+        Declaration::without_record(FeatureLevel::FIRST, SpaceUse::Adds, [number], Effects::NONE)
     }
-    let stored = progress::of_upload(at.tables, upload)?.map(|progress| progress.offset);
-    progress::check_offset(stored.unwrap_or(0), command.from_offset)?;
-    if progress::used_bytes(at.tables, user)? >= USER_BYTES_MAX {
-        let refusal = Refusal::new(Kind::Full, ErrorCode::TooManyUploads, "you have too many resumable uploads");
-        return Err(refusal.hint("abort some of them, or wait until they expire").into());
+
+    fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
+        let caller = fields::caller(at, self.caller)?;
+        validate(self)?;
+        let (upload, user) = (UploadId::new(self.upload_id), caller.id);
+        let session = progress::authorize(at.tables, caller, upload)?;
+        if session.state != State::Open {
+            let message = format!("upload {upload} has ended");
+            return Err(Refusal::new(Kind::Conflict, ErrorCode::UploadEnded, message).into());
+        }
+        let stored = progress::of_upload(at.tables, upload)?.map(|progress| progress.offset);
+        progress::check_offset(stored.unwrap_or(0), self.from_offset)?;
+        if progress::used_bytes(at.tables, user)? >= USER_BYTES_MAX {
+            let refusal = Refusal::new(Kind::Full, ErrorCode::TooManyUploads, "you have too many resumable uploads");
+            return Err(refusal.hint("abort some of them, or wait until they expire").into());
+        }
+        if stored.is_some() {
+            let statement = "UPDATE upload_progress SET offset_bytes = ?2 WHERE upload_id = ?1";
+            row::execute(at.tables, statement, (sql(upload), sql(self.to_offset)))?;
+        } else {
+            Progress { upload, user, offset: self.to_offset, header: self.header.to_vec() }.insert(at.tables)?;
+        }
+        // A single statement with REPLACE would skip the trigger that subtracts the deleted row from the stored totals.
+        let delete = "DELETE FROM progress_parts WHERE upload_id = ?1 AND number = ?2";
+        let insert = "INSERT INTO progress_parts (upload_id, number, user_id, part) VALUES (?1, ?2, ?3, ?4)";
+        for part in &self.parts {
+            row::execute(at.tables, delete, (sql(upload), part.index))?;
+            row::execute(at.tables, insert, (sql(upload), part.index, sql(user), part.content.as_ref()))?;
+        }
+        session::touch(at.tables, upload, session.login, at.now)?;
+        Ok(DONE)
     }
-    if stored.is_some() {
-        let statement = "UPDATE upload_progress SET offset_bytes = ?2 WHERE upload_id = ?1";
-        row::execute(at.tables, statement, (sql(upload), sql(command.to_offset)))?;
-    } else {
-        Progress { upload, user, offset: command.to_offset, header: command.header.to_vec() }.insert(at.tables)?;
-    }
-    // A single statement with REPLACE would skip the trigger that subtracts the deleted row from the stored totals.
-    let delete = "DELETE FROM progress_parts WHERE upload_id = ?1 AND number = ?2";
-    let insert = "INSERT INTO progress_parts (upload_id, number, user_id, part) VALUES (?1, ?2, ?3, ?4)";
-    for part in &command.parts {
-        row::execute(at.tables, delete, (sql(upload), part.index))?;
-        row::execute(at.tables, insert, (sql(upload), part.index, sql(user), part.content.as_ref()))?;
-    }
-    session::touch(at.tables, upload, session.login, at.now)?;
-    Ok(log::Done {})
 }
 
 /// Checks the limits of one command. The proposer calls this too, to keep oversized commands out of the log.
