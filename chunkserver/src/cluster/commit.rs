@@ -16,7 +16,7 @@ impl Cluster {
     /// Errors: the epoch is over, there is no quorum, or too many proposals are waiting. An unknown outcome is also
     /// reported as `Retry`, because every command is idempotent.
     pub(crate) async fn commit(&self, epoch: Epoch, command: C) -> Result<Reply, RpcError> {
-        let (transitions, changes_topology) = (transitions(&command), changes_topology(&command));
+        let Effects { transitions, changes_topology } = effects(&command);
         transitions.iter().copied().for_each(transition::before);
         let command = wire::Command { command: Some(command) };
         let proposed = self.group.propose_in(epoch, command).await;
@@ -29,45 +29,39 @@ impl Cluster {
     }
 }
 
-/// Whether `command` can change rows of nodes, disks or key-value stores.
-const fn changes_topology(command: &C) -> bool {
-    matches!(
-        command,
-        C::NodeSeen(_)
-            | C::MoveNodes(_)
-            | C::DrainDisk(_)
-            | C::HoldReclaim(_)
-            | C::SetRepair(_)
-            | C::ForgetReplicas(_)
-            | C::PlaceStore(_)
-    )
+struct Effects {
+    /// The state transitions that the command causes if it succeeds.
+    transitions: Vec<&'static str>,
+    /// Whether it can change rows of nodes, disks or key-value stores.
+    changes_topology: bool,
 }
 
-/// The state transitions that `command` causes if it succeeds.
-fn transitions(command: &C) -> Vec<&'static str> {
+fn effects(command: &C) -> Effects {
+    let of_data = |transitions| Effects { transitions, changes_topology: false };
+    let of_topology = |transitions| Effects { transitions, changes_topology: true };
     match command {
-        C::OpenUpload(_) => vec!["upload.opened"],
-        C::Seal(_) => vec!["upload.sealed", "replica.stored"],
+        C::OpenUpload(_) => of_data(vec!["upload.opened"]),
+        C::Seal(_) => of_data(vec!["upload.sealed", "replica.stored"]),
         C::PublishOutcomes(it) => {
             let has = |published| it.outcomes.iter().any(|outcome| outcome.published == published);
             let published = has(true).then_some("version.published");
-            published.into_iter().chain(has(false).then_some("version.refused")).collect()
+            of_data(published.into_iter().chain(has(false).then_some("version.refused")).collect())
         }
-        C::AbandonUploads(_) => vec!["upload.abandoned"],
-        C::ReleaseVersions(_) => vec!["version.released"],
-        C::MarkVersions(_) => vec!["chunk.marked"],
-        C::DoomChunks(_) => vec!["chunk.doomed", "chunk.spared", "replica.leaving"],
-        C::ChunksDropped(_) => vec!["replica.tombstoned", "chunk.dropped", "version.gone"],
-        C::NodeSeen(_) => vec!["node.admitted", "node.returned", "node.cleared"],
+        C::AbandonUploads(_) => of_data(vec!["upload.abandoned"]),
+        C::ReleaseVersions(_) => of_data(vec!["version.released"]),
+        C::MarkVersions(_) => of_data(vec!["chunk.marked"]),
+        C::DoomChunks(_) => of_data(vec!["chunk.doomed", "chunk.spared", "replica.leaving"]),
+        C::ChunksDropped(_) => of_data(vec!["replica.tombstoned", "chunk.dropped", "version.gone"]),
+        C::NodeSeen(_) => of_topology(vec!["node.admitted", "node.returned", "node.cleared"]),
         C::MoveNodes(it) => {
-            it.moves.iter().filter_map(|one| event_of(one.r#move())).map(NodeEvent::transition).collect()
+            of_topology(it.moves.iter().filter_map(|one| event_of(one.r#move())).map(NodeEvent::transition).collect())
         }
-        C::SuspectReplicas(_) => vec!["replica.suspected"],
+        C::SuspectReplicas(_) => of_data(vec!["replica.suspected"]),
         C::EndCopies(it) => {
             let stored = (!it.stored.is_empty()).then_some("replica.stored");
-            stored.into_iter().chain((!it.failed.is_empty()).then_some("replica.leaving")).collect()
+            of_data(stored.into_iter().chain((!it.failed.is_empty()).then_some("replica.leaving")).collect())
         }
-        C::DropSurplus(_) => vec!["replica.leaving"],
+        C::DropSurplus(_) => of_data(vec!["replica.leaving"]),
         C::ConvertChunks(it) => {
             let steps = [
                 (&it.begin, "stripe.begun"),
@@ -75,14 +69,13 @@ fn transitions(command: &C) -> Vec<&'static str> {
                 (&it.revert, "stripe.reverted"),
                 (&it.release, "stripe.released"),
             ];
-            steps.into_iter().filter(|(chunks, _)| !chunks.is_empty()).map(|(_, name)| name).collect()
+            of_data(steps.into_iter().filter(|(chunks, _)| !chunks.is_empty()).map(|(_, name)| name).collect())
         }
-        C::ForgetReplicas(_) => vec!["chunk.dropped", "version.gone"],
+        C::ForgetReplicas(_) => of_topology(vec!["chunk.dropped", "version.gone"]),
+        C::DrainDisk(_) | C::HoldReclaim(_) | C::SetRepair(_) | C::PlaceStore(_) => of_topology(Vec::new()),
         C::TouchUploads(_)
         | C::AbandonsReported(_)
         | C::BeginCopies(_)
-        | C::SetRepair(_)
-        | C::DrainDisk(_)
         | C::RotateKeys(_)
         | C::BindNamesGroup(_)
         | C::FollowNames(_)
@@ -90,11 +83,9 @@ fn transitions(command: &C) -> Vec<&'static str> {
         | C::ConfirmRecovery(_)
         | C::ReopenRecovery(_)
         | C::RebuildVersion(_)
-        | C::PlaceStore(_)
         | C::Tier(_)
         | C::ForgetUploads(_)
-        | C::ReserveNumbers(_)
-        | C::HoldReclaim(_) => Vec::new(),
+        | C::ReserveNumbers(_) => of_data(Vec::new()),
     }
 }
 
@@ -117,7 +108,7 @@ mod tests {
             C::SuspectReplicas(wire::SuspectReplicas::default()),
         ];
         for command in &commands {
-            for arrow in transitions(command) {
+            for arrow in effects(command).transitions {
                 assert!(TRANSITIONS.concat().contains(&arrow), "{arrow}");
             }
         }

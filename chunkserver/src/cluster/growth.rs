@@ -16,7 +16,9 @@ pub(super) fn space_use(command: &Command) -> SpaceUse {
         C::ConvertChunks(it) if !it.begin.is_empty() => SpaceUse::Adds,
         C::Tier(step) => match step.step {
             Some(Step::Scan(_) | Step::Assign(_) | Step::BeginObject(_)) => SpaceUse::Adds,
-            _ => SpaceUse::Frees,
+            Some(Step::Define(_) | Step::EndObject(_) | Step::Recall(_) | Step::Release(_)) => SpaceUse::Frees,
+            Some(Step::Verified(_) | Step::EndVerification(_) | Step::Scrubbed(_)) => SpaceUse::Frees,
+            Some(Step::Doom(_) | Step::Forget(_)) | None => SpaceUse::Frees,
         },
         // These record decisions about existing rows.
         C::PublishOutcomes(_)
