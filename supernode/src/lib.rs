@@ -11,7 +11,7 @@
 //!
 //! | layer | modules | contains |
 //! |---|---|---|
-//! | dispatch | `run`, `api`, `machine`, `background` | the tables of RPCs, log commands and loops |
+//! | dispatch | `run`, `api`, `machine`, `background` | the tables of RPCs and loops, and applying the log |
 //! | features | `files`, `uploads`, `objects`, ... | the handlers of RPCs and log commands, and the loops |
 //! | context | `context` | the Raft group, the caller of a request, and the state in memory |
 //! | model | `model` | the shared tables and their rules, and the checked entry for writes |
