@@ -31,8 +31,7 @@ fn rolling_upgrade_succeeds_under_load() {
     let old_ann = admin.with_program(&previous).add_user(&installation, "ann");
     let ann = [old_ann.with_program(&dbfs_binary()), old_ann];
     let names: Vec<String> = installation.processes.iter().map(|process| process.name.clone()).collect();
-    // A build without this metric supports only feature level 1.
-    let known = names.iter().map(|name| installation.metric(name, LEVEL_KNOWN).max(1.0)).fold(1.0, f64::max);
+    let known = names.iter().map(|name| installation.metric(name, LEVEL_KNOWN)).fold(1.0, f64::max);
     create_store(&installation, "data", 1, 3);
     let (addresses, key) = (resp_addresses(&installation, "data", 3), create_key(&installation, "data"));
 

@@ -255,15 +255,11 @@ impl Installation {
         self.up_with_gateways(program, shape, 0)
     }
 
-    /// Like [`Installation::up`], with `count` gateways if `program` has them.
+    /// Like [`Installation::up`], with `count` gateways.
     pub fn up_with_gateways(&self, program: &Path, shape: Shape, count: u32) -> Command {
         let mut up = self.command_of(program);
         up.args(self.up_arguments(shape)).envs(self.environment.iter().cloned());
-        let help = self.command_of(program).args(["up", "--help"]).output();
-        let predates_gateways = help.is_ok_and(|help| !Ran::from(help).out.contains("--gateways"));
-        if !predates_gateways {
-            up.args(["--gateways", &count.to_string()]);
-        }
+        up.args(["--gateways", &count.to_string()]);
         up
     }
 

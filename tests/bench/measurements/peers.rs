@@ -63,7 +63,7 @@ pub(crate) fn compare_transfers_with_seaweedfs_and_minio(run: &Run, options: &Op
             true => measure_dbfs(contender, &sources),
             false => measure_peer(&contender.start(), options, &sources),
         };
-        let cells: Vec<String> = timings.iter().map(|timing| format_medians(timing.as_slice())).collect();
+        let cells: Vec<String> = timings.iter().map(|timing| format_medians(&[*timing])).collect();
         eprintln!("round {round}, {}: {}", contender.title, cells.join(", "));
         timings
     });
@@ -72,29 +72,26 @@ pub(crate) fn compare_transfers_with_seaweedfs_and_minio(run: &Run, options: &Op
     print_results(&sources, &contenders, &timings);
 }
 
-/// Returns one timing per row of the table; `None` for `--no-fsync` if the binary predates that option.
-fn measure_dbfs(contender: &Contender, sources: &[Files]) -> Vec<Option<Timing>> {
+/// Returns one timing per row of the table.
+fn measure_dbfs(contender: &Contender, sources: &[Files]) -> Vec<Timing> {
     let installation = start_installation(&contender.program, contender.shape(), 0, &[]);
     let dbfs = installation.caller().with_program(&contender.program);
-    let has_no_fsync = dbfs.run(["download", "--help"]).ok().out.contains("--no-fsync");
     let upload = |files: &Files, to: &str| time(dbfs.command().args(["upload", "-r"]).arg(files.path()).arg(to)).0;
     upload(&Files::generate_warm_up(), "/admin/first");
     let measure = |files: &Files| {
         let [first, second] = [1, 2].map(|copy| format!("/admin/{}-{copy}", files.name()));
         let up = upload(files, &first);
         let down = files.time_download(dbfs.command().args(["download", "-r", &first]));
-        let unsynced = has_no_fsync.then(|| {
-            // Every download is the first read of its files, so that it gains nothing from an earlier download.
-            upload(files, &second);
-            files.time_download(dbfs.command().args(["download", "-r", "--no-fsync", &second]))
-        });
-        [Some(up), Some(down), unsynced]
+        // Every download is the first read of its files, so that it gains nothing from an earlier download.
+        upload(files, &second);
+        let unsynced = files.time_download(dbfs.command().args(["download", "-r", "--no-fsync", &second]));
+        [up, down, unsynced]
     };
     sources.iter().flat_map(measure).collect()
 }
 
 /// Returns one timing per row of the table.
-fn measure_peer(server: &Server, options: &Options, sources: &[Files]) -> Vec<Option<Timing>> {
+fn measure_peer(server: &Server, options: &Options, sources: &[Files]) -> Vec<Timing> {
     let upload = |files: &Files| {
         let Some(filer) = &server.filer else { return server.upload_command(files, options.transfers) };
         let mut weed = Command::new("weed");
@@ -109,13 +106,13 @@ fn measure_peer(server: &Server, options: &Options, sources: &[Files]) -> Vec<Op
     let measure = |files: &Files| {
         let (up, _) = time(&mut upload(files));
         let down = server.time_download(files, options.transfers);
-        [up, down, down].map(Some)
+        [up, down, down]
     };
     sources.iter().flat_map(measure).collect()
 }
 
 /// `timings` is indexed by contender, round and row.
-fn print_results(sources: &[Files], contenders: &[Contender], timings: &[Vec<Vec<Option<Timing>>>]) {
+fn print_results(sources: &[Files], contenders: &[Contender], timings: &[Vec<Vec<Timing>>]) {
     let ratios = list_ratios(contenders);
     let mut times = vec![vec!["Workload".to_owned()]];
     times[0].extend(contenders.iter().map(|contender| contender.title.clone()));
@@ -126,7 +123,7 @@ fn print_results(sources: &[Files], contenders: &[Contender], timings: &[Vec<Vec
     for (row, label) in labels.enumerate() {
         let mut cells = vec![label.clone()];
         for rounds in timings {
-            cells.push(format_medians(&rounds.iter().filter_map(|rows| rows[row]).collect::<Vec<_>>()));
+            cells.push(format_medians(&rounds.iter().map(|rows| rows[row]).collect::<Vec<_>>()));
         }
         times.push(cells);
 
@@ -134,12 +131,12 @@ fn print_results(sources: &[Files], contenders: &[Contender], timings: &[Vec<Vec
         for ratio in &ratios {
             let of_round = |round: usize| {
                 let timing = |contender: usize| timings[contender][round][row];
-                timing(ratio.own).map(|_| Timing {
-                    exited: ratio.compute(|contender| timing(contender).unwrap().exited),
-                    synced: ratio.compute(|contender| timing(contender).unwrap().synced),
-                })
+                Timing {
+                    exited: ratio.compute(|contender| timing(contender).exited),
+                    synced: ratio.compute(|contender| timing(contender).synced),
+                }
             };
-            cells.push(format_medians(&(0..timings[ratio.own].len()).filter_map(of_round).collect::<Vec<_>>()));
+            cells.push(format_medians(&(0..timings[ratio.own].len()).map(of_round).collect::<Vec<_>>()));
         }
         speeds.push(cells);
     }
@@ -151,9 +148,6 @@ fn print_results(sources: &[Files], contenders: &[Contender], timings: &[Vec<Vec
 }
 
 fn format_medians(rounds: &[Timing]) -> String {
-    if rounds.is_empty() {
-        return "-".to_owned();
-    }
     let (exited, synced) = (rounds.iter().map(|one| one.exited), rounds.iter().map(|one| one.synced));
     format!("{:.2} ({:.2})", median(exited), median(synced))
 }

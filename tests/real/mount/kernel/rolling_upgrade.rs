@@ -1,11 +1,11 @@
 //! A program appends throughout an upgrade of the servers. Then the client, the mount and the gateway of the previous
 //! release use files with patches, holes and hard links (P12). Its mount also respects ACLs (P13).
 
-use dbfs_tests::{Installation, Ran, Role, Shape, until};
+use dbfs_tests::{Installation, Ran, Role, Shape};
 
 use super::appenders::{Appenders, LOG};
 use super::owners::{SHAPE, UNCACHED, run_script};
-use super::{Mounted, is_isolated, run, shell};
+use super::{Mounted, is_isolated, run};
 use crate::gateway::web::Web;
 use crate::interfaces::s3::S3;
 use crate::mount::assert_same;
@@ -56,10 +56,6 @@ fn previous_release_uses_files_that_changed_in_place() {
         upgrade(&mut installation, name);
     }
     wait_for_new_levels(&installation, &servers);
-    // A running mount learns the level when it renews its lease. Its appends are atomic only from then on.
-    until("the early mount to support links", || {
-        shell(&installation, "touch early/probe; ln early/probe early/probe-link").output().unwrap().status.success()
-    });
     appenders.wait_for_progress();
     let new_mount = Mounted::new(&installation, "new", &[]);
     appenders.start(&installation, "new");
