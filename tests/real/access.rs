@@ -33,7 +33,7 @@ fn users_can_access_only_their_own_files() {
     assert!(!bob.run(["list", "/"]).ok().out.contains("ann"));
     let mut add = bob.command();
     add.args(["user", "add", "eve"]).env("DBFS_NEW_PASSWORD", "good enough for anybody");
-    assert_eq!(Ran::from(add.output().unwrap()).code, 4);
+    assert_eq!(Ran::of(&mut add).code, 4);
     ann.run(["download", "/ann/secret", "-"]).ok();
 
     check_wrong_passwords(installation, &supernode, ca.to_str().unwrap());
@@ -52,7 +52,7 @@ fn newline_in_a_name_cannot_forge_a_log_line() {
     installation.restart("alpha-1", &[("DBFS__CHUNKSERVER__NODE", NAME)]);
     let mut anonymous = installation.command();
     anonymous.env("DBFS_USER", NAME).env("DBFS_PASSWORD", "not the password");
-    assert_eq!(Ran::from(anonymous.arg("whoami").output().unwrap()).code, 4);
+    assert_eq!(Ran::of(anonymous.arg("whoami")).code, 4);
     for process in &installation.processes {
         let lines = until("the name to be logged", || {
             let log = std::fs::read_to_string(&process.log).ok()?;
@@ -69,7 +69,7 @@ fn check_wrong_passwords(installation: &Installation, supernode: &str, ca: &str)
         let mut command = installation.command();
         command.env("XDG_CONFIG_HOME", installation.scratch().join("config-wrong"));
         command.env("DBFS_PASSWORD", "not the password");
-        Ran::from(command.args(["login", &url, "--user", user, "--ca", ca]).output().unwrap())
+        Ran::of(command.args(["login", &url, "--user", user, "--ca", ca]))
     };
     let (known, unknown) = (wrong("ann"), wrong("zoe"));
     assert_eq!((known.code, unknown.code), (4, 4), "{}", known.err);

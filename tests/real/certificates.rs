@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use common::time::Clock;
-use dbfs_tests::{Installation, Ran, Shape, dbfs_binary, until, write_generated};
+use dbfs_tests::{Installation, Shape, dbfs_binary, until, write_generated};
 use rcgen::string::PrintableString;
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, DnType, DnValue, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -29,8 +29,7 @@ fn ca_is_rotated_under_load() {
     foreign.write(ca.as_ref());
     // Simulate a partly created installation, so that `dbfs up` keeps the CA.
     std::fs::write(data.join("dbfs-local.lock"), "").unwrap();
-    Ran::from(installation.up(&dbfs_binary(), Shape::ONE_CLUSTER).arg("--detach").output().unwrap()).ok();
-    installation.adopt();
+    installation.launch(&mut installation.up(&dbfs_binary(), Shape::ONE_CLUSTER));
     a_node_gets_a_foreign_certificate(&mut installation, &foreign);
     let (caller, is_over) = (installation.caller(), AtomicBool::new(false));
     let scratch = installation.scratch().to_owned();
@@ -40,8 +39,7 @@ fn ca_is_rotated_under_load() {
         let data = data.to_str().unwrap();
         let rotate = |step: &str| installation.run(["cert", "rotate", step, "--ca-dir", &ca, data]);
         let missing = |step: &str, earlier: &str| {
-            let ran = rotate(step);
-            assert!(ran.code == 6 && ran.err.contains(&format!("rotate {earlier}")), "{ran:?}");
+            rotate(step).fails(6, &format!("rotate {earlier}"));
         };
         missing("renew", "start");
         rotate("start").ok();

@@ -2,10 +2,12 @@
 //! errors that must come before any change. These tests need no running installation.
 
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 
 use common::tls::{Authority, Role};
+use dbfs_tests::Ran;
 use tempfile::TempDir;
+use walkdir::WalkDir;
 
 /// A separate home directory for one test, without settings from the environment.
 struct TestHome(TempDir);
@@ -19,20 +21,16 @@ impl TestHome {
         self.0.path().join(name).display().to_string()
     }
 
-    fn dbfs(&self, arguments: &[&str]) -> CommandOutput {
+    fn dbfs(&self, arguments: &[&str]) -> Ran {
         self.dbfs_with(arguments, &[])
     }
 
-    fn dbfs_with(&self, arguments: &[&str], environment: &[(&str, &str)]) -> CommandOutput {
-        let output = Command::new(env!("CARGO_BIN_EXE_dbfs"))
-            .args(arguments)
-            .env_clear()
-            .env("HOME", self.0.path())
-            .envs(environment.iter().copied())
-            .stdin(Stdio::null())
-            .output()
-            .unwrap();
-        CommandOutput(output)
+    fn dbfs_with(&self, arguments: &[&str], environment: &[(&str, &str)]) -> Ran {
+        self.run(Command::new(env!("CARGO_BIN_EXE_dbfs")).args(arguments), environment)
+    }
+
+    fn run(&self, command: &mut Command, environment: &[(&str, &str)]) -> Ran {
+        Ran::of(command.env_clear().env("HOME", self.0.path()).envs(environment.iter().copied()).stdin(Stdio::null()))
     }
 
     /// The sorted names of the files in the directory.
@@ -59,47 +57,25 @@ impl TestHome {
     }
 }
 
-struct CommandOutput(Output);
+/// The form of every error.
+trait Contract {
+    /// Checks for a failure with exit code `number` and error code `code`, and with nothing on stdout.
+    fn fails_with(self, number: i32, code: &str) -> Self;
 
-impl CommandOutput {
-    fn code(&self) -> i32 {
-        self.0.status.code().unwrap_or(-1)
-    }
-
-    fn out(&self) -> String {
-        String::from_utf8(self.0.stdout.clone()).unwrap()
-    }
-
-    fn err(&self) -> String {
-        String::from_utf8(self.0.stderr.clone()).unwrap()
-    }
-
-    /// Checks for a failure with exit code `number` and error code `code`: one line and a hint on stderr, nothing on
-    /// stdout.
-    #[track_caller]
-    fn fails(&self, number: i32, code: &str) -> &Self {
-        assert_eq!(self.code(), number, "{self:?}");
-        assert_eq!(self.out(), "", "{self:?}");
-        assert!(self.err().contains(&format!("error[{code}]: ")), "{self:?}");
-        self
-    }
-
-    #[track_caller]
-    fn hints(&self) -> &Self {
-        assert!(self.err().contains("\nhint: "), "{self:?}");
-        self
-    }
-
-    #[track_caller]
-    fn succeeds(&self) -> &Self {
-        assert_eq!(self.code(), 0, "{self:?}");
-        self
-    }
+    /// Like [`Contract::fails_with`], and the error has a hint.
+    fn fails_with_hint(self, number: i32, code: &str) -> Self;
 }
 
-impl std::fmt::Debug for CommandOutput {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}\n--- stdout\n{}\n--- stderr\n{}", self.0.status, self.out(), self.err())
+impl Contract for Ran {
+    #[track_caller]
+    fn fails_with(self, number: i32, code: &str) -> Self {
+        assert_eq!(self.out, "", "{self:?}");
+        self.fails(number, &format!("error[{code}]: "))
+    }
+
+    #[track_caller]
+    fn fails_with_hint(self, number: i32, code: &str) -> Self {
+        self.fails_with(number, code).fails(number, "\nhint: ")
     }
 }
 
@@ -149,17 +125,15 @@ const COMMANDS: [&str; 40] = [
 #[test]
 fn every_command_has_help() {
     let place = TestHome::new();
-    let all = place.dbfs(&["--help"]);
-    all.succeeds();
+    let all = place.dbfs(&["--help"]).ok();
     for command in COMMANDS {
-        assert!(all.out().contains(&format!("  {command}")), "{command} in {all:?}");
-        let help = place.dbfs(&[command, "--help"]);
-        help.succeeds();
-        assert!(help.out().contains("Usage: dbfs ") && help.err().is_empty(), "{help:?}");
+        assert!(all.out.contains(&format!("  {command}")), "{command} in {all:?}");
+        let help = place.dbfs(&[command, "--help"]).ok();
+        assert!(help.out.contains("Usage: dbfs ") && help.err.is_empty(), "{help:?}");
     }
     for (short, long) in [("put", "upload"), ("get", "download"), ("ls", "list"), ("find", "search"), ("rm", "delete")]
     {
-        assert_eq!(place.dbfs(&[short, "--help"]).out(), place.dbfs(&[long, "--help"]).out());
+        assert_eq!(place.dbfs(&[short, "--help"]).out, place.dbfs(&[long, "--help"]).out);
     }
     assert!(place.names().is_empty());
 }
@@ -167,18 +141,18 @@ fn every_command_has_help() {
 #[test]
 fn main_help_groups_the_commands() {
     let place = TestHome::new();
-    for help in [place.dbfs(&["--help"]).out(), place.dbfs(&["-h"]).out(), place.dbfs(&[]).err()] {
+    for help in [place.dbfs(&["--help"]).out, place.dbfs(&["-h"]).out, place.dbfs(&[]).err] {
         for heading in ["Files", "Access", "Cluster", "Servers", "Tools", "Options"] {
             assert!(help.contains(&format!("\n\n{heading}:\n")), "{heading} in {help}");
         }
     }
-    assert!(place.dbfs(&["uplaod"]).err().contains("'upload'"));
+    assert!(place.dbfs(&["uplaod"]).err.contains("'upload'"));
 }
 
 #[test]
 fn invalid_command_line_exits_with_status_2() {
     let place = TestHome::new();
-    assert_eq!(place.dbfs(&[]).code(), 2);
+    assert_eq!(place.dbfs(&[]).code, 2);
     for arguments in [
         &["uplaod", "x", "/me/x"][..],
         &["upload", "x"],
@@ -188,28 +162,26 @@ fn invalid_command_line_exits_with_status_2() {
         &["status", "--color", "sometimes"],
         &["upload", "-j", "0", "x", "/me/x"],
     ] {
-        place.dbfs(arguments).fails(2, "E_USAGE");
+        place.dbfs(arguments).fails_with(2, "E_USAGE");
     }
     let json = place.dbfs(&["upload", "--json", "x"]);
-    let error: serde_json::Value = serde_json::from_str(json.err().trim()).unwrap();
-    assert_eq!((json.code(), error["code"].as_str()), (2, Some("E_USAGE")));
+    let error: serde_json::Value = serde_json::from_str(json.err.trim()).unwrap();
+    assert_eq!((json.code, error["code"].as_str()), (2, Some("E_USAGE")));
     for field in ["message", "hint", "retryable", "request_id"] {
         assert!(error.get(field).is_some(), "{field} in {error}");
     }
-    place.dbfs(&["list", "no-slash"]).fails(2, "E_PATH").hints();
+    place.dbfs(&["list", "no-slash"]).fails_with_hint(2, "E_PATH");
 }
 
 #[test]
 fn missing_installation_fails_with_a_hint() {
     let place = TestHome::new();
-    let ended = place.dbfs(&["list"]);
-    ended.fails(2, "E_NO_PROFILE").hints();
-    assert!(ended.err().contains("dbfs up"), "{ended:?}");
-    place.dbfs(&["list", "lab:/me"]).fails(3, "E_NO_PROFILE").hints();
-    place.dbfs(&["down"]).fails(3, "E_NOT_RUNNING").hints();
-    place.dbfs(&["bench", "--small"]).fails(2, "E_NO_PROFILE");
+    place.dbfs(&["list"]).fails_with_hint(2, "E_NO_PROFILE").refuses("dbfs up");
+    place.dbfs(&["list", "lab:/me"]).fails_with_hint(3, "E_NO_PROFILE");
+    place.dbfs(&["down"]).fails_with_hint(3, "E_NOT_RUNNING");
+    place.dbfs(&["bench", "--small"]).fails_with(2, "E_NO_PROFILE");
     let nowhere = [("HOME", "")];
-    place.dbfs_with(&["list"], &nowhere).fails(1, "E_NO_HOME");
+    place.dbfs_with(&["list"], &nowhere).fails_with(1, "E_NO_HOME");
     assert!(place.names().is_empty());
 }
 
@@ -219,10 +191,10 @@ fn missing_installation_fails_with_a_hint() {
 fn empty_variables_are_not_set() {
     let place = TestHome::new();
     let empty = [("DBFS_PROFILE", ""), ("DBFS_ENDPOINTS", ""), ("DBFS_CA", "")];
-    place.dbfs_with(&["list"], &empty).fails(2, "E_NO_PROFILE");
-    place.dbfs_with(&["cert", "init"], &[("DBFS_CA_DIR", "")]).fails(2, "E_USAGE");
-    place.dbfs(&["list", "--endpoints", ""]).fails(2, "E_USAGE");
-    place.dbfs(&["list", "--profile", ""]).fails(3, "E_NO_PROFILE");
+    place.dbfs_with(&["list"], &empty).fails_with(2, "E_NO_PROFILE");
+    place.dbfs_with(&["cert", "init"], &[("DBFS_CA_DIR", "")]).fails_with(2, "E_USAGE");
+    place.dbfs(&["list", "--endpoints", ""]).fails_with(2, "E_USAGE");
+    place.dbfs(&["list", "--profile", ""]).fails_with(3, "E_NO_PROFILE");
 }
 
 /// The standard library opens `/dev/null` in place of a closed stream: an upload would store an empty file, and a
@@ -231,24 +203,16 @@ fn empty_variables_are_not_set() {
 fn closed_standard_streams_are_detected() {
     let place = TestHome::new();
     let run = |line: &str| {
-        let output = Command::new("sh")
-            .args(["-c", &format!("exec {} {line}", env!("CARGO_BIN_EXE_dbfs"))])
-            .env_clear()
-            .env("HOME", place.0.path())
-            .stdin(Stdio::null())
-            .output();
-        CommandOutput(output.unwrap())
+        place.run(Command::new("sh").args(["-c", &format!("exec {} {line}", env!("CARGO_BIN_EXE_dbfs"))]), &[])
     };
-    let ended = run("upload - /me/x <&-");
-    ended.fails(2, "E_USAGE").hints();
-    assert!(ended.err().contains("closed"), "{ended:?}");
-    run("version >&-").fails(1, "E_OUTPUT");
-    run("cat /me/x >&-").fails(1, "E_OUTPUT");
+    run("upload - /me/x <&-").fails_with_hint(2, "E_USAGE").refuses("closed");
+    run("version >&-").fails_with(1, "E_OUTPUT");
+    run("cat /me/x >&-").fails_with(1, "E_OUTPUT");
     // An open stream is accepted, even if it is `/dev/null`.
-    run("upload - /me/x </dev/null").fails(2, "E_NO_PROFILE");
-    run("version <&- >/dev/null").succeeds();
+    run("upload - /me/x </dev/null").fails_with(2, "E_NO_PROFILE");
+    run("version <&- >/dev/null").ok();
     // A closed stdout does not stop a command that uses stdout only to report its changes.
-    run(&format!("cert init --ca-dir {} >&-", place.path("ca"))).succeeds();
+    run(&format!("cert init --ca-dir {} >&-", place.path("ca"))).ok();
 }
 
 #[test]
@@ -258,8 +222,7 @@ fn a_damaged_profile_is_left_as_it_is() {
     std::fs::create_dir_all(&directory).unwrap();
     std::fs::write(directory.join("profiles.json"), "{").unwrap();
     let config = place.path("c");
-    let ended = place.dbfs_with(&["list"], &[("XDG_CONFIG_HOME", &config)]);
-    ended.fails(1, "E_PROFILES").hints();
+    place.dbfs_with(&["list"], &[("XDG_CONFIG_HOME", &config)]).fails_with_hint(1, "E_PROFILES");
     assert_eq!(std::fs::read_to_string(directory.join("profiles.json")).unwrap(), "{");
 }
 
@@ -279,20 +242,20 @@ fn unreachable_server_is_a_retryable_failure() {
     std::thread::scope(|scope| {
         scope.spawn(|| {
             let login = ["login", &address, "--user", "me", "--yes"];
-            place.dbfs_with(&login, &[("DBFS_PASSWORD", "x")]).fails(5, "E_UNREACHABLE").hints();
+            place.dbfs_with(&login, &[("DBFS_PASSWORD", "x")]).fails_with_hint(5, "E_UNREACHABLE");
         });
         scope.spawn(|| {
             let json = place.dbfs_with(&["whoami", "--json"], &environment);
-            let error: serde_json::Value = serde_json::from_str(json.err().trim()).unwrap();
-            assert_eq!((json.code(), error["retryable"].as_bool()), (5, Some(true)), "{json:?}");
+            let error: serde_json::Value = serde_json::from_str(json.err.trim()).unwrap();
+            assert_eq!((json.code, error["retryable"].as_bool()), (5, Some(true)), "{json:?}");
         });
         // With all options given, a command needs neither a home directory nor profiles.
         scope.spawn(|| {
             let everything = [environment.as_slice(), &[("HOME", "")]].concat();
-            place.dbfs_with(&["whoami"], &everything).fails(5, "E_UNREACHABLE");
+            place.dbfs_with(&["whoami"], &everything).fails_with(5, "E_UNREACHABLE");
         });
         scope.spawn(|| {
-            elsewhere.dbfs_with(&["whoami"], &environment).fails(5, "E_UNREACHABLE");
+            elsewhere.dbfs_with(&["whoami"], &environment).fails_with(5, "E_UNREACHABLE");
         });
     });
 }
@@ -310,11 +273,10 @@ fn invalid_endpoints_are_refused_with_a_suggestion() {
         ("127.0.0.1:1,host", "host:PORT"),
     ] {
         let environment = [("DBFS_CA", ca.as_str()), ("DBFS_TOKEN", "x")];
-        let ended = place.dbfs_with(&["whoami", "--endpoints", endpoint], &environment);
-        ended.fails(2, "E_USAGE").hints();
-        assert!(ended.err().contains(&format!("write {instead}")), "{ended:?}");
+        let ended = place.dbfs_with(&["whoami", "--endpoints", endpoint], &environment).fails_with_hint(2, "E_USAGE");
+        assert!(ended.err.contains(&format!("write {instead}")), "{ended:?}");
     }
-    place.dbfs(&["login", "::1:47061", "--user", "me"]).fails(2, "E_USAGE").hints();
+    place.dbfs(&["login", "::1:47061", "--user", "me"]).fails_with_hint(2, "E_USAGE");
 }
 
 #[test]
@@ -323,16 +285,14 @@ fn unusable_advertise_or_join_address_is_a_config_error() {
     {
         let place = TestHome::new();
         let config = place.supernode(more);
-        let ended = place.dbfs(&["supernode", "--config", &config]);
-        ended.fails(2, "E_CONFIG").hints();
+        place.dbfs(&["supernode", "--config", &config]).fails_with_hint(2, "E_CONFIG");
         assert!(!place.0.path().join("data").exists(), "{more}");
     }
     // The supernode binds to all interfaces, and has no seed from which to derive an advertised address.
     let place = TestHome::new();
     let config = place.supernode("");
     let ended = place.dbfs(&["supernode", "--config", &config, "--set", "supernode.listen=0.0.0.0:0"]);
-    ended.fails(2, "E_CONFIG").hints();
-    assert!(ended.err().contains("advertise"), "{ended:?}");
+    ended.fails_with_hint(2, "E_CONFIG").refuses("advertise");
 }
 
 #[test]
@@ -340,16 +300,14 @@ fn a_configuration_with_a_mistake_starts_nothing() {
     let place = TestHome::new();
     let file = place.supernode("  colour: red\n");
     let before = place.names();
-    let ended = place.dbfs(&["supernode", "--config", &file]);
-    ended.fails(2, "E_CONFIG").hints();
-    assert!(ended.err().contains("colour"), "{ended:?}");
+    place.dbfs(&["supernode", "--config", &file]).fails_with_hint(2, "E_CONFIG").refuses("colour");
     let file = place.supernode("");
     for set in ["log.filter=???", "supernode.voters=2", "supernode.listne=x", "supernode.voters=many", "nonsense"] {
         let ended = place.dbfs(&["supernode", "--config", &file, "--set", set]);
-        assert_eq!(ended.code(), 2, "{set}: {ended:?}");
+        assert_eq!(ended.code, 2, "{set}: {ended:?}");
     }
     let missing = place.path("missing.yaml");
-    place.dbfs(&["chunkserver", "--config", &missing]).fails(2, "E_CONFIG");
+    place.dbfs(&["chunkserver", "--config", &missing]).fails_with(2, "E_CONFIG");
     assert_eq!(place.names(), before);
 }
 
@@ -378,9 +336,8 @@ fn configuration_errors_are_reported_in_one_line() {
         ("chunkserver", node("  data_plane: {gets_in_flight_max: 0}"), "gets_in_flight_max"),
     ] {
         std::fs::write(&file, &text).unwrap();
-        let ended = place.dbfs(&[role, "--config", &file]);
-        ended.fails(2, "E_CONFIG").hints();
-        assert!(ended.err().contains(key) && ended.err().lines().count() == 2, "{text}\n{ended:?}");
+        let ended = place.dbfs(&[role, "--config", &file]).fails_with_hint(2, "E_CONFIG");
+        assert!(ended.err.contains(key) && ended.err.lines().count() == 2, "{text}\n{ended:?}");
     }
     assert_eq!(place.names(), before);
 }
@@ -397,9 +354,8 @@ fn secrets_that_others_can_read_are_refused() {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
     };
     let refused = |path: &str, mode: &str| {
-        let ended = place.dbfs(&["supernode", "--config", &file]);
-        ended.fails(4, "E_EXPOSED").hints();
-        assert!(ended.err().contains(&format!("chmod {mode} {path}\n")), "{ended:?}");
+        let ended = place.dbfs(&["supernode", "--config", &file]).fails_with_hint(4, "E_EXPOSED");
+        assert!(ended.err.contains(&format!("chmod {mode} {path}\n")), "{ended:?}");
     };
     refused(&password, "600");
     set(&password, 0o600);
@@ -429,11 +385,9 @@ fn an_identity_that_cannot_be_used_starts_nothing() {
     let key = place.0.path().join("identity/node.key");
     std::fs::write(&key, "not a key").unwrap();
     let before = place.names();
-    let ended = place.dbfs(&["supernode", "--config", &file]);
-    ended.fails(1, "E_IDENTITY").hints();
-    assert!(ended.err().contains("node.key"), "{ended:?}");
+    place.dbfs(&["supernode", "--config", &file]).fails_with_hint(1, "E_IDENTITY").refuses("node.key");
     std::fs::remove_file(&key).unwrap();
-    place.dbfs(&["supernode", "--config", &file]).fails(1, "E_IDENTITY");
+    place.dbfs(&["supernode", "--config", &file]).fails_with(1, "E_IDENTITY");
     assert_eq!(place.names(), before);
 }
 
@@ -445,49 +399,44 @@ fn port_or_directory_in_use_is_reported() {
     let address = taken.local_addr().unwrap().to_string();
     for key in ["metrics.listen", "supernode.listen"] {
         let ended = place.dbfs(&["supernode", "--found", "--config", &file, "--set", &format!("{key}={address}")]);
-        ended.fails(5, "E_ADDRESS").hints();
-        assert!(ended.err().contains(&address), "{ended:?}");
+        ended.fails_with_hint(5, "E_ADDRESS").refuses(&address);
     }
     std::fs::create_dir_all(place.0.path().join("data")).unwrap();
     let lock = std::fs::File::create(place.0.path().join("data/lock")).unwrap();
     lock.lock().unwrap();
-    place.dbfs(&["supernode", "--config", &file]).fails(6, "E_DATA_DIR_IN_USE").hints();
+    place.dbfs(&["supernode", "--config", &file]).fails_with_hint(6, "E_DATA_DIR_IN_USE");
     drop(lock);
     std::fs::write(place.0.path().join("data/thesis.tex"), "x").unwrap();
-    place.dbfs(&["supernode", "--found", "--config", &file]).fails(2, "E_DATA_DIR").hints();
+    place.dbfs(&["supernode", "--found", "--config", &file]).fails_with_hint(2, "E_DATA_DIR");
 }
 
 #[test]
 fn up_refuses_unsafe_shapes_and_unusable_directories() {
     let place = TestHome::new();
-    place.dbfs(&["up", "--nodes", "2"]).fails(2, "E_DURABILITY").hints();
-    place.dbfs(&["up", "--supernodes", "1"]).fails(2, "E_DURABILITY").hints();
-    place.dbfs(&["up", "--supernodes", "2", "--durability", "reduced"]).fails(2, "E_USAGE");
-    place.dbfs(&["up", "--nodes", "0"]).fails(2, "E_USAGE");
+    place.dbfs(&["up", "--nodes", "2"]).fails_with_hint(2, "E_DURABILITY");
+    place.dbfs(&["up", "--supernodes", "1"]).fails_with_hint(2, "E_DURABILITY");
+    place.dbfs(&["up", "--supernodes", "2", "--durability", "reduced"]).fails_with(2, "E_USAGE");
+    place.dbfs(&["up", "--nodes", "0"]).fails_with(2, "E_USAGE");
     assert!(place.names().is_empty());
     std::fs::write(place.0.path().join("thesis.tex"), "x").unwrap();
     let own = place.0.path().display().to_string();
-    place.dbfs(&["up", "--data", &own]).fails(6, "E_EXISTS").hints();
+    place.dbfs(&["up", "--data", &own]).fails_with_hint(6, "E_EXISTS");
     assert_eq!(place.names(), ["thesis.tex"]);
     // Without a directory for the profile, `dbfs up` creates nothing.
     let data = place.path("installation");
-    place.dbfs_with(&["up", "--data", &data], &[("HOME", "")]).fails(1, "E_NO_HOME").hints();
+    place.dbfs_with(&["up", "--data", &data], &[("HOME", "")]).fails_with_hint(1, "E_NO_HOME");
     assert_eq!(place.names(), ["thesis.tex"]);
 }
 
 #[test]
 fn codes_are_explained() {
     let place = TestHome::new();
-    let one = place.dbfs(&["explain", "E_NO_LEADER"]);
-    one.succeeds();
-    assert!(one.out().starts_with("E_NO_LEADER (exit code 5)\n"), "{one:?}");
-    assert_eq!(place.dbfs(&["explain", "no-leader"]).out(), one.out());
-    place.dbfs(&["explain", "E_NONSENSE"]).fails(3, "E_NOT_FOUND").hints();
-    let all = place.dbfs(&["explain", "--json"]);
-    all.succeeds();
-    for line in all.out().lines() {
-        let code: serde_json::Value = serde_json::from_str(line).unwrap();
-        assert!(code["text"].as_str().is_some_and(|text| text.len() > 20), "{line}");
+    let one = place.dbfs(&["explain", "E_NO_LEADER"]).ok();
+    assert!(one.out.starts_with("E_NO_LEADER (exit code 5)\n"), "{one:?}");
+    assert_eq!(place.dbfs(&["explain", "no-leader"]).out, one.out);
+    place.dbfs(&["explain", "E_NONSENSE"]).fails_with_hint(3, "E_NOT_FOUND");
+    for code in place.dbfs(&["explain", "--json"]).ok().rows() {
+        assert!(code["text"].as_str().is_some_and(|text| text.len() > 20), "{code}");
     }
 }
 
@@ -497,12 +446,17 @@ const CRATES: [&str; 7] = ["common", "proto", "runtime", "supernode", "chunkserv
 #[test]
 fn no_code_is_without_an_explanation() {
     let place = TestHome::new();
-    let known = place.dbfs(&["explain"]).out();
+    let known = place.dbfs(&["explain"]).out;
     let known: Vec<&str> = known.lines().filter_map(|line| line.split_whitespace().next()).collect();
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let mut missing = std::collections::BTreeSet::new();
     for part in CRATES {
-        visit_sources(&root.join(part), &mut |text| {
+        let entries = WalkDir::new(root.join(part)).into_iter();
+        let entries =
+            entries.filter_entry(|it| ["target", "tests", "tests.rs"].iter().all(|name| it.file_name() != *name));
+        for source in entries.map(Result::unwrap).filter(|it| it.path().extension().is_some_and(|end| end == "rs")) {
+            let text = std::fs::read_to_string(source.path()).unwrap();
+            let text = text.split("#[cfg(test)]").next().unwrap_or_default();
             for piece in text.split("\"E_").skip(1) {
                 let name: String = piece.chars().take_while(|c| c.is_ascii_uppercase() || *c == '_').collect();
                 let code = format!("E_{name}");
@@ -511,40 +465,24 @@ fn no_code_is_without_an_explanation() {
                     missing.insert(code);
                 }
             }
-        });
-    }
-    assert!(missing.is_empty(), "not explained: {missing:?}");
-}
-
-fn visit_sources(directory: &Path, see: &mut impl FnMut(&str)) {
-    for entry in std::fs::read_dir(directory).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            if path.file_name().is_some_and(|name| name != "target" && name != "tests") {
-                visit_sources(&path, see);
-            }
-        } else if path.extension().is_some_and(|extension| extension == "rs")
-            && path.file_name().is_some_and(|name| name != "tests.rs")
-        {
-            let text = std::fs::read_to_string(&path).unwrap();
-            see(text.split("#[cfg(test)]").next().unwrap_or_default());
         }
     }
+    assert!(missing.is_empty(), "not explained: {missing:?}");
 }
 
 #[test]
 fn a_bandwidth_limit_has_a_floor() {
     let place = TestHome::new();
-    place.dbfs(&["upload", "--bwlimit", "1KiB", "file", "/me/"]).fails(2, "E_USAGE");
+    place.dbfs(&["upload", "--bwlimit", "1KiB", "file", "/me/"]).fails_with(2, "E_USAGE");
     let parsed = place.dbfs(&["upload", "--bwlimit", "1MiB", "file", "/me/"]);
-    assert!(!parsed.err().contains("bwlimit"), "{parsed:?}");
+    assert!(!parsed.err.contains("bwlimit"), "{parsed:?}");
 }
 
 #[test]
 fn every_command_has_a_manual_page() {
     let place = TestHome::new();
     let directory = place.0.path().join("man1");
-    place.dbfs(&["man", &directory.display().to_string()]).succeeds();
+    place.dbfs(&["man", &directory.display().to_string()]).ok();
     let page = std::fs::read_to_string(directory.join("dbfs-upload.1")).unwrap();
     assert!(page.contains("Uploads files"), "{page}");
     assert!(directory.join("dbfs.1").exists() && directory.join("dbfs-status.1").exists());
@@ -554,47 +492,43 @@ fn every_command_has_a_manual_page() {
 fn shells_get_their_completions() {
     let place = TestHome::new();
     for (shell, sign) in [("bash", "_dbfs"), ("zsh", "#compdef dbfs"), ("fish", "complete -c dbfs")] {
-        let script = place.dbfs(&["completion", shell]);
-        script.succeeds();
-        assert!(script.out().contains(sign) && script.out().contains("placement"), "{shell}");
+        let script = place.dbfs(&["completion", shell]).ok();
+        assert!(script.out.contains(sign) && script.out.contains("placement"), "{shell}");
     }
-    place.dbfs(&["completion", "abacus"]).fails(2, "E_USAGE");
+    place.dbfs(&["completion", "abacus"]).fails_with(2, "E_USAGE");
 }
 
 #[test]
 fn default_config_matches_config_yaml() {
     let place = TestHome::new();
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("config.yaml");
-    let printed = place.dbfs(&["config-defaults"]);
-    printed.succeeds();
-    assert_eq!(printed.out(), std::fs::read_to_string(file).unwrap());
+    let printed = place.dbfs(&["config-defaults"]).ok();
+    assert_eq!(printed.out, std::fs::read_to_string(file).unwrap());
 }
 
 #[test]
 fn version_is_printed_as_text_and_json() {
     let place = TestHome::new();
-    let version: serde_json::Value = serde_json::from_str(&place.dbfs(&["version", "--json"]).out()).unwrap();
-    assert_eq!(version["version"], env!("CARGO_PKG_VERSION"));
-    assert_eq!(place.dbfs(&["--version"]).out(), format!("dbfs {}\n", env!("CARGO_PKG_VERSION")));
+    assert_eq!(place.dbfs(&["version", "--json"]).json()["version"], env!("CARGO_PKG_VERSION"));
+    assert_eq!(place.dbfs(&["--version"]).out, format!("dbfs {}\n", env!("CARGO_PKG_VERSION")));
 }
 
 #[test]
 fn cert_commands_create_a_ca_and_issue_identities() {
     let place = TestHome::new();
     let (ca, node) = (place.path("ca"), place.path("node"));
-    place.dbfs(&["cert", "issue", "--ca-dir", &ca, "--supernode", &node]).fails(3, "E_IDENTITY").hints();
-    let made = place.dbfs(&["cert", "init", "--ca-dir", &ca]);
-    made.succeeds();
-    place.dbfs(&["cert", "init", "--ca-dir", &ca]).fails(6, "E_EXISTS");
-    place.dbfs(&["cert", "issue", "--ca-dir", &ca, "--chunkserver", "alpha", "--host", "127.0.0.1", &node]).succeeds();
+    place.dbfs(&["cert", "issue", "--ca-dir", &ca, "--supernode", &node]).fails_with_hint(3, "E_IDENTITY");
+    let made = place.dbfs(&["cert", "init", "--ca-dir", &ca]).ok();
+    place.dbfs(&["cert", "init", "--ca-dir", &ca]).fails_with(6, "E_EXISTS");
+    place.dbfs(&["cert", "issue", "--ca-dir", &ca, "--chunkserver", "alpha", "--host", "127.0.0.1", &node]).ok();
     common::tls::Identity::load(Path::new(&node)).unwrap();
-    place.dbfs(&["cert", "issue", "--ca-dir", &ca, "--chunkserver", "Al pha", &node]).fails(2, "E_USAGE");
+    place.dbfs(&["cert", "issue", "--ca-dir", &ca, "--chunkserver", "Al pha", &node]).fails_with(2, "E_USAGE");
     for host in ["supernode.dbfs.internal", "*.example.org"] {
         let issue = ["cert", "issue", "--ca-dir", &ca, "--chunkserver", "alpha", "--host", host, &node];
-        place.dbfs(&issue).fails(2, "E_USAGE").hints();
+        place.dbfs(&issue).fails_with_hint(2, "E_USAGE");
     }
-    place.dbfs(&["cert", "issue", "--ca-dir", &ca, &node]).fails(2, "E_USAGE");
+    place.dbfs(&["cert", "issue", "--ca-dir", &ca, &node]).fails_with(2, "E_USAGE");
     let shown = place.dbfs(&["cert", "fingerprint", &format!("{ca}/ca.pem")]);
-    assert_eq!(shown.out().lines().count(), 1);
-    assert!(made.out().ends_with(&shown.out()));
+    assert_eq!(shown.out.lines().count(), 1);
+    assert!(made.out.ends_with(&shown.out));
 }

@@ -43,7 +43,7 @@ impl DamageFixture {
         let mut upload = installation.command();
         upload.args(["upload", "--jobs", "1"]).args((0..files).map(source)).arg("/admin/");
         let files = (0..files).map(generate).collect();
-        Ran::from(upload.output().unwrap()).ok();
+        Ran::of(&mut upload).ok();
         let leader = installation.leader_of("alpha");
         let victim = ["alpha-1", "alpha-2", "alpha-3"].into_iter().find(|name| *name != leader).unwrap();
         Self { installation, victim, files }

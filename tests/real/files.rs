@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Stdio;
 
 use common::random::Random;
-use dbfs_tests::{Installation, Ran, Shape, digest_of, write_generated};
+use dbfs_tests::{Installation, Ran, Shape, digest_of, started_by, write_generated};
 
 use crate::settings::CHUNK;
 use crate::tenant::Tenant;
@@ -50,11 +50,7 @@ fn check_low_open_file_limit(user: &Tenant) {
     }
     let (from, to) = (tree.to_str().unwrap(), back.to_str().unwrap());
     for arguments in [["upload", "-r", from, "/sizes/limited"], ["download", "-r", "/sizes/limited", to]] {
-        let dbfs = user.command();
-        let mut limited = std::process::Command::new("sh");
-        limited.args(["-c", "ulimit -n 40 && exec \"$@\"", "sh"]).arg(dbfs.get_program()).args(arguments);
-        limited.envs(dbfs.get_envs().filter_map(|(name, value)| Some((name, value?))));
-        let ran = dbfs_tests::Ran::from(limited.output().unwrap()).ok();
+        let ran = Ran::of(&mut started_by("ulimit -n 40 && exec", user.command().args(arguments))).ok();
         assert!(ran.out.starts_with(&format!("{FILES} files")), "{}", ran.out);
     }
 }
@@ -101,10 +97,9 @@ fn check_streams(user: &Tenant) {
     let digest = write_generated(&source, CHUNK + 777, 5);
     let mut upload = user.command();
     upload.args(["upload", "--json", "-", "/sizes/streamed"]).stdin(Stdio::from(fs::File::open(&source).unwrap()));
-    let output = upload.output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Ran::of(&mut upload).ok();
     let output = user.command().args(["download", "/sizes/streamed", "-"]).output().unwrap();
-    assert_eq!(blake3_hex(&output.stdout), digest);
+    assert_eq!(blake3::hash(&output.stdout).to_string(), digest);
 }
 
 fn streams_of_the_wrong_length_store_nothing(user: &Tenant) {
@@ -114,7 +109,7 @@ fn streams_of_the_wrong_length_store_nothing(user: &Tenant) {
         write_generated(&source, length, 8);
         let mut process = user.command();
         process.args([command, "-", PATH]).args(options).stdin(fs::File::open(&source).unwrap());
-        Ran::from(process.output().unwrap())
+        Ran::of(&mut process)
     };
     let version = || user.run(["stat", "--json", PATH]).ok().json()["version"].clone();
     let (chunk, more) = (CHUNK.to_string(), (CHUNK + 1).to_string());
@@ -140,7 +135,7 @@ fn empty_stream_replaces_no_content(user: &Tenant) {
     let run = |line: &str, variables: &[(&str, &str)]| {
         let mut process = user.command();
         process.args(line.split(' ')).arg(PATH).envs(variables.iter().copied()).stdin(Stdio::null());
-        Ran::from(process.output().unwrap())
+        Ran::of(&mut process)
     };
     let size = || user.run(["stat", "--json", PATH]).ok().json()["size"].as_u64();
     let source = user.scratch().join("last");
@@ -156,10 +151,6 @@ fn empty_stream_replaces_no_content(user: &Tenant) {
         run(&format!("{command} --size 0 -"), variables).ok();
         assert_eq!(size(), Some(0), "{command}");
     }
-}
-
-fn blake3_hex(bytes: &[u8]) -> String {
-    blake3::hash(bytes).to_hex().to_string()
 }
 
 fn check_partial_restore(user: &Tenant) {

@@ -42,10 +42,10 @@ impl SmallDisk {
     fn mount_for_supernode(installation: &mut Installation, supernode: &str) -> Option<Self> {
         let (data, saved) = (installation.data().join(supernode).join("data"), installation.scratch().join(supernode));
         installation.process(supernode).kill();
-        Ran::from(Command::new("mv").arg(&data).arg(&saved).output().unwrap()).ok();
+        Ran::of(Command::new("mv").arg(&data).arg(&saved)).ok();
         std::fs::create_dir(&data).unwrap();
         let disk = Self::mount(data, "90m")?;
-        Ran::from(Command::new("cp").arg("-a").arg(saved.join(".")).arg(&disk.0).output().unwrap()).ok();
+        Ran::of(Command::new("cp").arg("-a").arg(saved.join(".")).arg(&disk.0)).ok();
         installation.restart(supernode, &[]);
         Some(disk)
     }

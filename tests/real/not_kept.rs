@@ -18,7 +18,7 @@ fn local_file(tenant: &Tenant, name: &str, bytes: u64) {
 fn run(tenant: &Tenant, line: &str) -> Ran {
     let mut command = tenant.command();
     command.args(line.split(' ')).current_dir(tenant.scratch());
-    Ran::from(command.stdin(File::open(tenant.scratch().join("input")).unwrap()).output().unwrap())
+    Ran::of(command.stdin(File::open(tenant.scratch().join("input")).unwrap()))
 }
 
 #[track_caller]

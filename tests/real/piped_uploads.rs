@@ -36,7 +36,7 @@ fn short_streams_fit_the_reported_room_and_leave_nothing_allocated() {
     let uploads = Vec::from_iter((0..8).map(|number| {
         let mut command = installation.command();
         command.args(["upload", "-", &format!("/admin/{number}")]).stdin(File::open(&source).unwrap());
-        std::thread::spawn(move || Ran::from(command.output().unwrap()))
+        std::thread::spawn(move || Ran::of(&mut command))
     }));
 
     uploads.into_iter().for_each(|upload| drop(upload.join().unwrap().ok()));

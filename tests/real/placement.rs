@@ -1,7 +1,6 @@
 //! Parallel uploads use both clusters; a full cluster gets no new files.
 
-use dbfs_tests::{Installation, Shape, until, write_generated};
-use serde_json::Value;
+use dbfs_tests::{Installation, Ran, Shape, until, write_generated};
 
 #[test]
 fn ten_clients_at_once_use_both_clusters() {
@@ -16,9 +15,7 @@ fn ten_clients_at_once_use_both_clusters() {
         .collect();
     let mut by_cluster = std::collections::BTreeMap::<String, u32>::new();
     for child in children {
-        let output = child.wait_with_output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        let receipt: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let receipt = Ran::from(child.wait_with_output().unwrap()).ok().json();
         assert_eq!(receipt["digest"].as_str(), Some(digest.as_str()));
         *by_cluster.entry(receipt["cluster"].as_str().unwrap().to_owned()).or_default() += 1;
     }

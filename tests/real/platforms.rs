@@ -43,8 +43,7 @@ fn installation_starts_and_stops_without_new_system_calls() {
     let program = static_program().unwrap_or_else(dbfs_binary);
     let mut installation = Installation::nothing_yet(&[]);
     let mut up = installation.up(&program, Shape { supernodes: 1, clusters: 1, nodes: 1 });
-    Ran::from(on_old_kernel(up.arg("--detach")).output().unwrap()).ok();
-    installation.adopt();
+    installation.launch(on_old_kernel(&mut up));
 
     let mut down = installation.caller().with_program(&program).command();
     let mut down = on_old_kernel(down.args(["down", "--data"]).arg(installation.data())).spawn().unwrap();
@@ -70,6 +69,6 @@ fn own_name_is_resolved_without_loading_its_module() {
     );
     let mut login = Command::new("unshare");
     login.args(["--mount", "--uts", "--net", "sh", "-c", &script]).arg(static_program().unwrap_or_else(dbfs_binary));
-    let ran = Ran::from(login.current_dir(scratch.path()).output().unwrap());
+    let ran = Ran::of(login.current_dir(scratch.path()));
     assert!(ran.err.contains("cannot reach own-name:1: Connection refused"), "{ran:?}");
 }

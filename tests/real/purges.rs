@@ -101,10 +101,10 @@ fn full_disks_refuse_a_write_only_key_but_not_a_steady_writer_who_may_delete() {
         let mut command = installation.command();
         command.env("DBFS_ACCESS_KEY_ID", key["access_key_id"].as_str().unwrap());
         command.env("DBFS_SECRET_ACCESS_KEY", key["secret_access_key"].as_str().unwrap());
-        Ran::from(command.args(["upload", &file, &format!("/admin/{number}")]).output().unwrap())
+        Ran::of(command.args(["upload", &file, &format!("/admin/{number}")]))
     };
     let refusal = (0..20).map(upload).find(|ran| ran.code != 0).expect("the key has made room by a purge");
-    assert!(refusal.code == 7 && refusal.err.contains("the right `delete`"), "{}", refusal.err);
+    refusal.fails(7, "the right `delete`");
     assert!(is_precious_kept(&installation));
     let status = installation.run(["status"]).out;
     assert!(status.contains("a write to bucket admin was refused"), "{status}");

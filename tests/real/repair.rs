@@ -291,9 +291,8 @@ fn missing_copies_reported_by_readers_are_repaired() {
     let missed = until(&format!("a reader to report a missing copy on {victim}"), || {
         let ran = installation.run(["download", "-r", "--json", "/admin/d", back.to_str().unwrap()]).ok();
         std::fs::remove_dir_all(&back).unwrap();
-        let files = ran.out.lines().map(|line| serde_json::from_str(line).unwrap());
         let is_missed = |file: &Value| file["bad_copies"].as_array().is_some_and(|bad| !bad.is_empty());
-        Some(files.filter(is_missed).collect::<Vec<Value>>()).filter(|missed| !missed.is_empty())
+        Some(ran.rows().into_iter().filter(is_missed).collect::<Vec<Value>>()).filter(|missed| !missed.is_empty())
     });
     for file in missed {
         let name = Path::new(file["path"].as_str().unwrap()).file_name().unwrap().to_owned();

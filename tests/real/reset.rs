@@ -76,8 +76,7 @@ fn a_node_that_has_lost_its_metadata_keeps_its_chunks() {
     let before = wait_for_copy_count(&installation, 2 * digests.len() as u64, victim);
     assert!(before["copies"].as_u64().unwrap() > 0);
 
-    let running = reset(&installation, victim, &[]);
-    assert!(running.code != 0 && running.err.contains("another process uses it"), "{}", running.err);
+    reset(&installation, victim, &[]).refuses("another process uses it");
     installation.process(victim).kill();
     lose_metadata(&installation, victim);
     let planned = reset(&installation, victim, &["-n"]).ok();

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
-use dbfs_tests::{Installation, Ran, Shape, dbfs_binary, digest_of, signal, until, write_generated};
+use dbfs_tests::{Installation, Shape, dbfs_binary, digest_of, signal, until, write_generated};
 
 use crate::kv::redis::writer::keep_writing;
 use crate::kv::setup::{create_key, create_store, resp_addresses};
@@ -24,8 +24,7 @@ const LEVEL_KNOWN: &str = "dbfs_raft_feature_level_known";
 fn rolling_upgrade_succeeds_under_load() {
     let previous = previous_release();
     let mut installation = Installation::nothing_yet(&[("DBFS__CHUNKSERVER__KV__TLS", "false")]);
-    Ran::from(installation.up(&previous, Shape::ONE_CLUSTER).arg("--detach").output().unwrap()).ok();
-    installation.adopt();
+    installation.launch(&mut installation.up(&previous, Shape::ONE_CLUSTER));
     let kept = upload_with_previous_release(&installation, &previous);
     let admin = Actor::admin(&installation);
     let old_ann = admin.with_program(&previous).add_user(&installation, "ann");

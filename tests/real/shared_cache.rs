@@ -44,8 +44,7 @@ impl Redis {
     }
 
     fn run(&self, command: &[&str]) -> String {
-        let ran = Command::new("redis-cli").args(["-p", &self.port]).args(command).output().unwrap();
-        String::from_utf8_lossy(&ran.stdout).into_owned()
+        Ran::of(Command::new("redis-cli").args(["-p", &self.port]).args(command)).out
     }
 
     pub(crate) fn settings(&self, budget: Duration) -> CacheSettings {
@@ -145,7 +144,7 @@ fn check_tls_and_warnings(installation: &Installation) {
     redis.run(&["ACL", "SETUSER", "dbfs", "on", ">secret", "~dbfs:*", "+getrange", "+set"]);
 
     let run = |url: &str, verb: &str| {
-        Ran::from(installation.command().env("DBFS_REDIS_URL", url).args([verb, "/admin/0"]).output().unwrap()).ok()
+        Ran::of(installation.command().env("DBFS_REDIS_URL", url).args([verb, "/admin/0"])).ok()
     };
     // Retry, because on a busy machine the command may time out before it connects to Redis.
     let warns = |url: &str, reason: &str| {

@@ -9,8 +9,7 @@ use dbfs_tests::{Installation, Ran, Shape, dbfs_binary, signal, until};
 
 /// Starts a role with `config` in the foreground and waits until it fails.
 fn start(role: &str, config: &Path) -> Ran {
-    let output = Command::new(dbfs_binary()).arg(role).arg("--config").arg(config).output().unwrap();
-    Ran::from(output)
+    Ran::of(Command::new(dbfs_binary()).arg(role).arg("--config").arg(config))
 }
 
 fn assert_one_clear_error(ran: &Ran, mentions: &str) {
@@ -168,8 +167,6 @@ fn fewer_than_three_nodes_require_reduced_durability() {
     let mut up = Command::new(dbfs_binary());
     up.args(["up", "--detach", "--nodes", "2", "--data"]).arg(directory.path().join("data"));
     up.env("XDG_CONFIG_HOME", directory.path());
-    let ran = Ran::from(up.output().unwrap());
-    assert_eq!(ran.code, 2, "{}", ran.err);
-    assert!(ran.err.contains("--durability reduced"), "{}", ran.err);
+    Ran::of(&mut up).fails(2, "--durability reduced");
     assert!(!directory.path().join("data").exists());
 }

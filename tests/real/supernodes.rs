@@ -66,8 +66,8 @@ fn admin_transfers_leadership_and_replaces_a_supernode() {
         installation.run(["cluster", "transfer-leader", group, &before]).ok();
         until("the original leader to regain leadership", || (installation.leader_of(shown) == before).then_some(()));
     }
-    let refused = installation.run(["cluster", "remove-voter", "supernodes", "supernode-1"]);
-    assert!(refused.code != 0 && refused.err.contains("no other member can take its vote"), "{refused:?}");
+    let removal = installation.run(["cluster", "remove-voter", "supernodes", "supernode-1"]);
+    removal.refuses("no other member can take its vote");
 
     let _added = add_supernode(&mut installation);
     until("the new supernode to catch up", || {

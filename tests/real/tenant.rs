@@ -60,13 +60,13 @@ impl Tenant {
         let installation = shared_installation(shared, overrides);
         let mut add = installation.command();
         add.args(["user", "add", name]).env("DBFS_NEW_PASSWORD", PASSWORD);
-        Ran::from(add.output().unwrap()).ok();
+        Ran::of(&mut add).ok();
         let home = tempfile::tempdir_in(installation.scratch()).unwrap();
         let tenant = Self { home, installation, _reservation: reservation };
         let mut login = tenant.command();
         login.args(["login", &tenant.installation.processes[0].control, "--user", name, "--ca"]);
         login.arg(tenant.installation.data().join("ca/ca.pem")).env("DBFS_PASSWORD", PASSWORD);
-        Ran::from(login.output().unwrap()).ok();
+        Ran::of(&mut login).ok();
         tenant
     }
 

@@ -21,7 +21,7 @@ fn transfer(installation: &Installation) {
     for arguments in [["upload", &source, "/admin/file"], ["download", "/admin/file", &copy]] {
         let mut command = installation.command();
         command.env("TRACEPARENT", format!("00-{TRACE}-{CLIENT_SPAN}-01"));
-        Ran::from(command.args(arguments).output().unwrap()).ok();
+        Ran::of(command.args(arguments)).ok();
     }
 }
 

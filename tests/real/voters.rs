@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::process::Stdio;
 
-use dbfs_tests::{Foreground, Installation, Shape, own_ports, until, write_generated};
+use dbfs_tests::{Foreground, Installation, Ran, Shape, own_ports, until, write_generated};
 use serde_json::json;
 
 use crate::kv::setup::{create_store, rows};
@@ -20,8 +20,7 @@ fn join(installation: &Installation, group: &str, name: &str, host: &str) -> For
     if role == "chunkserver" {
         join.args(["--data", &(port + 1).to_string()]);
     }
-    let joined = join.output().unwrap();
-    assert!(joined.status.success(), "{joined:?}");
+    Ran::of(&mut join).ok();
 
     let mut server = installation.command();
     server.args([role, "--set", &format!("{role}.host={host}"), "--config"]).arg(directory.join("config.yaml"));
@@ -34,8 +33,7 @@ fn join(installation: &Installation, group: &str, name: &str, host: &str) -> For
 /// Replaces the profile of `dbfs up`, which knows only the first supernodes.
 fn log_in(installation: &Installation) {
     let password = std::fs::read_to_string(installation.data().join("admin.password")).unwrap();
-    let output = installation.command().arg("login").env("DBFS_PASSWORD", password.trim()).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    Ran::of(installation.command().arg("login").env("DBFS_PASSWORD", password.trim())).ok();
 }
 
 fn wait_for_live_nodes(installation: &Installation, count: usize) {

@@ -59,12 +59,45 @@ pub struct Ran {
 }
 
 impl Ran {
+    /// Runs `command` to its end.
+    ///
+    /// # Panics
+    /// The command cannot be started.
+    #[track_caller]
+    pub fn of(command: &mut Command) -> Self {
+        Self::from(command.output().expect("the command starts"))
+    }
+
     /// # Panics
     /// The command did not exit with 0. The message contains its output.
     #[track_caller]
     pub fn ok(self) -> Self {
         assert_eq!(self.code, 0, "stdout: {}\nstderr: {}", self.out, self.err);
         self
+    }
+
+    /// # Panics
+    /// The command did not exit with `code`, or stderr does not contain `text`.
+    #[track_caller]
+    pub fn fails(self, code: i32, text: &str) -> Self {
+        assert!(self.code == code && self.err.contains(text), "expected status {code} and '{text}': {self:?}");
+        self
+    }
+
+    /// Like [`Ran::fails`], for any exit code but 0.
+    #[track_caller]
+    pub fn refuses(self, text: &str) -> Self {
+        assert!(self.code != 0 && self.err.contains(text), "expected a failure with '{text}': {self:?}");
+        self
+    }
+
+    /// Parses stdout as one JSON document per line.
+    ///
+    /// # Panics
+    /// A line is not valid JSON.
+    pub fn rows(&self) -> Vec<Value> {
+        let parse = |line: &str| serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"));
+        self.out.lines().map(parse).collect()
     }
 
     /// Parses stdout as one JSON document.
@@ -114,7 +147,7 @@ impl Caller {
         I: IntoIterator<Item = S>,
         S: AsRef<OsStr>,
     {
-        Ran::from(self.command().args(arguments).output().expect("dbfs runs"))
+        Ran::of(self.command().args(arguments))
     }
 
     /// The command with the installation's profile.
@@ -176,7 +209,7 @@ impl Installation {
         let mut installation = Self::prepare(shape.processes() + count, environment);
         let mut up = installation.command();
         up.args(installation.up_arguments(shape)).envs(environment.iter().copied());
-        installation.launch(up.args(["--detach", "--gateways", &count.to_string()]));
+        installation.launch(up.args(["--gateways", &count.to_string()]));
         installation
     }
 
@@ -222,7 +255,7 @@ impl Installation {
         // `ulimit` sets the soft and the hard limit; `exec` then replaces the shell by the command.
         up.args(["-c", "ulimit -n \"$0\" && exec \"$@\"", &descriptors.to_string()]);
         up.arg(dbfs_binary()).args(installation.up_arguments(shape));
-        installation.launch(up.args(["--detach", "--gateways", "0"]));
+        installation.launch(up.args(["--gateways", "0"]));
         installation
     }
 
@@ -280,8 +313,12 @@ impl Installation {
         all
     }
 
-    fn launch(&mut self, up: &mut Command) {
-        let ran = Ran::from(up.output().expect("dbfs up runs"));
+    /// Runs the command `up` with `--detach`, and adopts the processes that it starts.
+    ///
+    /// # Panics
+    /// The installation does not start.
+    pub fn launch(&mut self, up: &mut Command) {
+        let ran = Ran::of(up.arg("--detach"));
         self.adopt();
         ran.ok();
     }

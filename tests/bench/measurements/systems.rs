@@ -57,7 +57,7 @@ impl Server {
     pub(crate) fn wait_until_writable(&self) {
         let first = Files::generate(UniformFiles { count: 1, size: ByteCount::new(100 << 10) });
         until("a first upload", || {
-            let ran = Ran::from(self.upload_command(&first, 1).args(["--low-level-retries", "1"]).output().unwrap());
+            let ran = Ran::of(self.upload_command(&first, 1).args(["--low-level-retries", "1"]));
             if ran.code == 0 { Ok(()) } else { Err(ran) }
         });
     }
@@ -97,10 +97,7 @@ pub(crate) fn start_installation(
     environment: &[(&str, &str)],
 ) -> Installation {
     let mut installation = Installation::nothing_yet(environment);
-    let output = installation.up_with_gateways(program, shape, gateways).arg("--detach").output();
-    let ran = Ran::from(output.unwrap_or_else(|error| panic!("cannot run {}: {error}", program.display())));
-    installation.adopt();
-    ran.ok();
+    installation.launch(&mut installation.up_with_gateways(program, shape, gateways));
     // One node is too few for a healthy installation.
     if shape.nodes > 1 {
         installation.wait_until_healthy();

@@ -15,8 +15,7 @@ fn take_cursor(caller: &Caller, path: &str) -> String {
 }
 
 fn read_changes(caller: &Caller, path: &str, cursor: &str) -> Vec<Value> {
-    let out = caller.run(["watch", path, "--once", "--json", "--cursor", cursor]).ok().out;
-    out.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    caller.run(["watch", path, "--once", "--json", "--cursor", cursor]).ok().rows()
 }
 
 #[track_caller]

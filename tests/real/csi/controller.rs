@@ -104,20 +104,20 @@ impl Driver {
 
     #[track_caller]
     fn administer(&self, line: &str) -> String {
-        Ran::from(self.command(line).output().unwrap()).ok().out
+        Ran::of(&mut self.command(line)).ok().out
     }
 
     /// Runs a command with the key that a node would derive. `ID` stands for the volume.
     fn run_with_key(&self, seed: &str, id: &str, line: &str) -> Ran {
         let key = derive_key(seed, id);
         let mut command = self.command(&line.replace("ID", id));
-        Ran::from(command.env("DBFS_ACCESS_KEY_ID", key.id).env("DBFS_SECRET_ACCESS_KEY", key.secret).output().unwrap())
+        Ran::of(command.env("DBFS_ACCESS_KEY_ID", key.id).env("DBFS_SECRET_ACCESS_KEY", key.secret))
     }
 
     fn restore_keys(&self, seed: &str, arguments: &[&str]) -> Value {
         let mut command = csi_command(&self.installation);
         command.args(["restore-keys", "--json", "--yes"]).args(arguments).env("DBFS_CSI_KEY_SEED", seed);
-        Ran::from(command.output().unwrap()).ok().json()
+        Ran::of(&mut command).ok().json()
     }
 }
 

@@ -9,7 +9,7 @@ use csi::v1::node_client::NodeClient;
 use csi::v1::volume_capability::access_mode::Mode;
 use csi::v1::volume_capability::{AccessMode, AccessType, MountVolume};
 use csi::v1::{self, NodePublishVolumeRequest, NodeStageVolumeRequest};
-use dbfs_tests::{Foreground, Installation, http_get, is_ready, own_ports, started_by, until};
+use dbfs_tests::{Foreground, Installation, Ran, http_get, is_ready, own_ports, started_by, until};
 use tonic::Status;
 use tonic::transport::Channel;
 
@@ -88,8 +88,8 @@ impl Kubelet {
 
     /// Like [`Kubelet::run`], but returns the error output if the script fails.
     pub(super) fn error_of(&self, script: &str) -> Option<String> {
-        let output = self.shell(script).output().unwrap();
-        (!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned())
+        let ran = Ran::of(&mut self.shell(script));
+        (ran.code != 0).then_some(ran.err)
     }
 
     pub(super) fn shell(&self, script: &str) -> Command {

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::process::Stdio;
 
-use dbfs_tests::{Foreground, Installation, Shape, dbfs_binary, own_ports, until};
+use dbfs_tests::{Foreground, Installation, Ran, Shape, dbfs_binary, own_ports, until};
 
 use super::{assert_readable, content, files_with_markers, store_markers, text};
 use crate::kv::setup::create_store;
@@ -20,8 +20,7 @@ fn wait_for_problems(installation: &Installation) {
 fn only_added_nodes_with_a_key_receive_data() {
     let mut installation = Installation::nothing_yet(&[]);
     let mut up = installation.up(&dbfs_binary(), Shape { supernodes: 1, clusters: 1, nodes: 1 });
-    assert!(up.args(["--detach", "--encrypt"]).output().unwrap().status.success());
-    installation.adopt();
+    installation.launch(up.arg("--encrypt"));
     let (data, node) = (installation.data(), installation.scratch().join("keyless"));
     let (ca, start) = (data.join("ca"), ["up", "--detach", "--data", text(&data)]);
 
@@ -35,8 +34,7 @@ fn only_added_nodes_with_a_key_receive_data() {
     elsewhere.env("XDG_CONFIG_HOME", installation.scratch().join("elsewhere")).env("DBFS_USER", "admin");
     elsewhere.env("DBFS_PASSWORD", std::fs::read_to_string(data.join("admin.password")).unwrap().trim());
     elsewhere.env("DBFS_ENDPOINTS", &installation.processes[0].control).env("DBFS_CA", ca.join("ca.pem"));
-    let refused = elsewhere.args(["cluster", "add", "beta", "-n", "--host", "127.0.0.1"]).output().unwrap();
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("--key-file"), "{refused:?}");
+    Ran::of(elsewhere.args(["cluster", "add", "beta", "-n", "--host", "127.0.0.1"])).refuses("--key-file");
 
     installation.run(["cluster", "add", "beta"]).ok();
     installation.run(["cluster", "add", "gamma", "--unencrypted"]).ok();

@@ -56,8 +56,7 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 /// The files below `directory` that contain a marker, one per line.
 pub(crate) fn files_with_markers(directory: &Path) -> String {
-    let grep = std::process::Command::new("grep").args(["-rlF", "--exclude=ballast", MARKER]).arg(directory).output();
-    Ran::from(grep.unwrap()).out
+    Ran::of(std::process::Command::new("grep").args(["-rlF", "--exclude=ballast", MARKER]).arg(directory)).out
 }
 
 fn create_key(installation: &Installation, name: &str) -> PathBuf {
@@ -231,9 +230,8 @@ fn stored_format_opens_for_salvage_recovery_and_restore() {
 
     // The recovered node has other ports than in the fixture.
     let mut up = installation.command();
-    up.args(["up", "--detach", "--data", text(&data)]).env("DBFS__SUPERNODE__TIMINGS__NEW_IDENTITY_WAIT", "1s");
-    dbfs_tests::Ran::from(up.output().unwrap()).ok();
-    installation.adopt();
+    up.args(["up", "--data", text(&data)]).env("DBFS__SUPERNODE__TIMINGS__NEW_IDENTITY_WAIT", "1s");
+    installation.launch(&mut up);
     assert_readable(&installation, "old");
     installation.run(["kv", "delete", "table", &format!("{MARKER}-old")]).ok();
     installation.run([&restore[..], &["--kv", "table"]].concat()).ok();

@@ -75,8 +75,7 @@ fn wait_for_report(coded: &ErasureFixture, cause: &str) {
 
 fn write_off(coded: &mut ErasureFixture) {
     wait_for_report(coded, "damaged");
-    let failed = coded.download(FILE).map(drop).unwrap_err();
-    assert!(failed.code == 8 && failed.err.contains("E_CONTENT_LOST"), "{failed:?}");
+    coded.download(FILE).map(drop).unwrap_err().fails(8, "E_CONTENT_LOST");
     assert_eq!(coded.run("heal write-off --yes --json").ok().json()["written_off"], 1);
     coded.files.remove(FILE);
     coded.wait_until_stored_as("2+1");

@@ -117,8 +117,7 @@ fn conversion_is_held_while_a_disk_is_nearly_full_or_a_node_is_down() {
     coded.upload(FILE, LENGTH);
     coded.set_policy("2+1");
     assert_held(&coded, "nearly full");
-    let waited = coded.run("erasure status --wait");
-    assert!(waited.code != 0 && waited.err.contains("nearly full"), "{waited:?}");
+    coded.run("erasure status --wait").refuses("nearly full");
 
     coded.installation.process("alpha-3").kill();
     assert_held(&coded, "needs 3 nodes");

@@ -34,8 +34,7 @@ fn drain_moves_fragments_and_is_refused_without_a_spare_node() {
     coded.convert("2+1");
     let stripe = coded.stripe(FILE);
     coded.run(&format!("node drain --wait {}", stripe[0])).ok();
-    let refused = coded.run(&format!("node drain {}", stripe[1]));
-    assert!(refused.code != 0 && refused.err.contains("2+1 needs 3 nodes"), "{refused:?}");
+    coded.run(&format!("node drain {}", stripe[1])).refuses("2+1 needs 3 nodes");
 
     coded.destroy(&stripe[0]);
     coded.wait_until_stored_as("2+1");

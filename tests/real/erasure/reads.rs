@@ -31,8 +31,7 @@ const RANGES: [Range<usize>; 5] =
 #[test]
 fn every_interface_reads_ranges_with_and_without_a_dead_node() {
     let mut coded = ErasureFixture::start_with(shape(3), 1, &[]);
-    let refused = coded.run("bucket set admin --erasure 4+2");
-    assert!(refused.code != 0 && refused.err.contains("6 nodes"), "{refused:?}");
+    coded.run("bucket set admin --erasure 4+2").refuses("6 nodes");
     coded.upload(FILE, LENGTH);
     coded.convert("2+1");
     check_interfaces(&coded);

@@ -48,7 +48,7 @@ fn console_works_in_a_browser() {
 
     let mut tests = Command::new(node);
     tests.args(["--test-reporter=spec", "tests/main.js"]).current_dir(console);
-    let ran = Ran::from(tests.env("CONSOLE_TEST_SITE", site.to_string()).output().unwrap());
+    let ran = Ran::of(tests.env("CONSOLE_TEST_SITE", site.to_string()));
 
     // CI shows only the first lines of a panic, so the list of passed tests is left out.
     let failures = ran.out.split_once("failing tests:").map_or(&*ran.out, |(_, failures)| failures.trim());

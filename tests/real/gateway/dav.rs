@@ -25,7 +25,7 @@ fn run_client(site: &Site<Tenant>, program: &str, bucket: &str, script: &str) ->
     shell.env("URL", format!("{}/dav/{bucket}/", site.urls[0]));
     shell.env("ID", site.key["access_key_id"].as_str().unwrap());
     shell.env("SECRET", site.key["secret_access_key"].as_str().unwrap());
-    Some(Ran::from(shell.output().unwrap()).ok())
+    Some(Ran::of(&mut shell).ok())
 }
 
 fn hrefs(web: &Web, target: &str) -> Vec<String> {

@@ -151,7 +151,7 @@ fn another_zip_reader_extracts_the_archive() {
     site.run("mkdir /archiver/tree/empty").ok();
     let [archive, tree] = ["tree.zip", "tree"].map(|name| site.installation.scratch().join(name));
     std::fs::write(&archive, site.web.get("/api/v1/zip/archiver/tree").expect(200).body).unwrap();
-    Ran::from(Command::new("python3").args(["-m", "zipfile", "-e"]).args([&archive, &tree]).output().unwrap()).ok();
+    Ran::of(Command::new("python3").args(["-m", "zipfile", "-e"]).args([&archive, &tree])).ok();
     for (_, name, length) in files {
         assert!(std::fs::read(tree.join(name)).unwrap() == content(length), "{name}");
     }

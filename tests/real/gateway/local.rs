@@ -48,9 +48,9 @@ fn up_adds_gateways_and_down_stops_them() {
     for (setting, code) in
         [(node.as_str(), "E_IDENTITY"), ("gateway.supernodes=[]", "E_CONFIG"), ("gateway.name=twin", "E_ADDRESS")]
     {
-        let ran =
-            installation.run(["gateway", "--config", &config, "--set=metrics.listen=127.0.0.1:0", "--set", setting]);
-        assert!(ran.code != 0 && ran.err.contains(code), "{ran:?}");
+        installation
+            .run(["gateway", "--config", &config, "--set=metrics.listen=127.0.0.1:0", "--set", setting])
+            .refuses(code);
     }
 
     std::fs::remove_file(installation.data().join("running.json")).unwrap();

@@ -17,7 +17,7 @@ impl Site {
         std::fs::write(&file, text).unwrap();
         let mut command = self.caller.command();
         command.args(line.split(' ')).env("SECRET", secret).stdin(std::fs::File::open(file).unwrap());
-        Ran::from(command.output().unwrap())
+        Ran::of(&mut command)
     }
 
     fn accepts_key(&self, id: &str, secret: &str) -> bool {

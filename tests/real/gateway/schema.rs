@@ -34,7 +34,7 @@ fn generated_requests_get_responses_that_match_the_document() {
         let link = team.change("POST shares", json!({"path": "/team/docs", "upload": upload}));
         command.env(variable, link["secret"].as_str().unwrap());
     }
-    println!("{}", Ran::from(command.current_dir(team.installation.scratch()).output().unwrap()).ok().out);
+    println!("{}", Ran::of(command.current_dir(team.installation.scratch())).ok().out);
 
     // Check that the run was authenticated, because 401 responses would match the document too.
     team.anonymous.with("authorization", format!("Bearer {token}")).get("/api/v1/session").expect(200);

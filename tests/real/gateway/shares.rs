@@ -21,9 +21,8 @@ fn share(owner: &Site<Tenant>, path: &str, user: &str) {
 }
 
 fn grants(site: &Site<Tenant>) -> Vec<Value> {
-    let rows = site.run("grant list --json").ok().out;
-    let summarize = |row: Value| json!([row["path"], row["share"], row["paused"]]);
-    rows.lines().map(|line| summarize(serde_json::from_str(line).unwrap())).collect()
+    let rows = site.run("grant list --json").ok().rows();
+    rows.iter().map(|row| json!([row["path"], row["share"], row["paused"]])).collect()
 }
 
 #[test]

@@ -25,7 +25,7 @@ impl Team {
         std::fs::write(&password, PASSWORD).unwrap();
         let mut add = installation.command();
         add.args(["user", "add", "operator", "--admin", "--password-stdin"]);
-        Ran::from(add.stdin(std::fs::File::open(password).unwrap()).output().unwrap()).ok();
+        Ran::of(add.stdin(std::fs::File::open(password).unwrap())).ok();
         let mut team = Self { installation, admin: anonymous.clone(), anonymous };
         team.admin = team.log_in("operator");
         team.add_user("alice");

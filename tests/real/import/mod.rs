@@ -17,5 +17,5 @@ fn buckets_move_from_minio() {
     let mut pytest = pytest(&installation, DIRECTORY, false);
     pytest.env("MINIO_ADDRESS", minio.address()).env("IMPORT_SEED", dbfs_tests::seed(1).to_string());
     pytest.envs([("MINIO_KEY_ID", S3Server::KEY_ID), ("MINIO_SECRET", S3Server::SECRET)]);
-    println!("{}", Ran::from(pytest.output().unwrap()).ok().out);
+    println!("{}", Ran::of(&mut pytest).ok().out);
 }

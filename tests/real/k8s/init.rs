@@ -84,8 +84,7 @@ fn secrets_are_created_once_and_never_replaced() {
     assert_eq!(namespace.objects, created);
 
     namespace.objects.remove("secrets/key");
-    let refused = namespace.init(&[]);
-    assert!(refused.code == 2 && refused.err.contains("has no secret key"), "{}", refused.err);
+    namespace.init(&[]).fails(2, "has no secret key");
     assert!(!namespace.objects.contains_key("secrets/key"));
 }
 

@@ -22,7 +22,7 @@ fn hint_in_a_pod_has_the_login_command() {
             let mut command = Command::new(dbfs_binary());
             command.env_clear().env("XDG_CONFIG_HOME", home.path()).env("DBFS_CA", &ca);
             command.env("DBFS_POD", "files/supernode-0").env("DBFS_ENDPOINTS", endpoints);
-            let ran = Ran::from(command.args(arguments.split(' ')).output().unwrap());
+            let ran = Ran::of(command.args(arguments.split(' ')));
             assert!(ran.err.contains(hint) && !ran.err.contains("dbfs up"), "{arguments}: {}", ran.err);
         }
     }

@@ -90,7 +90,7 @@ impl StatefulSet {
         let mut shell = Command::new("sh");
         shell.args(["-c", r#"kubectl() { sh "$KUBECTL" "$@"; }; . "$0""#]).arg(root.join("k8s/restart"));
         shell.env("KUBECTL", root.join("tests/real/k8s/kubectl.sh")).env("DBFS_RESTART_PAUSE", "0");
-        Ran::from(shell.current_dir(place.path()).output().unwrap()).ok();
+        Ran::of(shell.current_dir(place.path())).ok();
         std::fs::read_to_string(place.path().join("events")).unwrap_or_default().lines().map(str::to_owned).collect()
     }
 }

@@ -49,8 +49,7 @@ async fn lost_store_is_restored_from_its_last_backup_into_another_number_of_shar
     let holder = leader_of(&installation, "source", 1);
     installation.process(&holder).kill();
     leader_of(&installation, "target", 0);
-    let partial = installation.run(["backup", "create", directory]);
-    assert!(partial.code == 9 && partial.err.contains("store source is not backed up"), "{partial:?}");
+    installation.run(["backup", "create", directory]).fails(9, "store source is not backed up");
     let listed = installation.run(["backup", "list", "--json", directory]).ok().json();
     let latest = &listed["backups"][1];
     assert_eq!((&latest["stores"], &latest["missing_stores"]), (&json!(["target"]), &json!(["source"])));

@@ -77,7 +77,7 @@ fn binary_keys_and_values(installation: &Installation) {
         std::fs::write(&input, value).unwrap();
         let mut command = installation.command();
         command.args(["kv", "put", "cache"]).arg(key).arg("-").stdin(std::fs::File::open(&input).unwrap());
-        Ran::from(command.output().unwrap())
+        Ran::of(&mut command)
     };
     let refused = put(&vec![0; VALUE_BYTES_MAX + 1]);
     assert!(refused.code == 2 && refused.err.contains("E_TOO_LARGE"), "{}", refused.err);

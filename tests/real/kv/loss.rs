@@ -54,12 +54,10 @@ fn lost_shards_are_reported_and_restored_in_place() {
     lose(&mut installation, &["alpha-1", "alpha-2"], &[0]);
     let status = installation.run(["status", "--check"]);
     assert!(status.code == 5 && status.out.contains("store data has lost its data in 1 of 2 shards"), "{status:?}");
-    let refused = installation.run(["kv", "put", "data", KEYS[0], "refused"]);
-    assert!(refused.code == 8 && refused.err.contains("E_KV_LOST"), "{refused:?}");
+    installation.run(["kv", "put", "data", KEYS[0], "refused"]).fails(8, "E_KV_LOST");
     installation.run(["kv", "scan", "data", "--stale"]).ok();
     let restore = ["backup", "restore", backups, "--kv", "data"];
-    let unconfirmed = installation.run(restore);
-    assert!(unconfirmed.code != 0 && unconfirmed.err.contains("dbfs kv rebuild data"), "{unconfirmed:?}");
+    installation.run(restore).refuses("dbfs kv rebuild data");
     installation.run([&restore[..], &["--yes"]].concat()).ok();
     assert_eq!(get_all(&installation, "data"), ["old", "new"]);
     wait_until_healthy(&installation, "data");
@@ -67,8 +65,7 @@ fn lost_shards_are_reported_and_restored_in_place() {
     // The replaced survivor is a dropped store, which lacks the other shard.
     installation.run(["kv", "restore", "data", "--as", "replaced"]).ok();
     wait_for(&installation, "replaced", "the survivor", |info| info["shards"][0]["survivor"] == "alpha-3");
-    let partial = installation.run(["kv", "rebuild", "replaced", "--yes"]);
-    assert!(partial.code == 8 && partial.err.contains("no replica of shard 1"), "{partial:?}");
+    installation.run(["kv", "rebuild", "replaced", "--yes"]).fails(8, "no replica of shard 1");
     assert_eq!(installation.run(["kv", "get", "replaced", KEYS[0]]).ok().out.trim(), "new");
 
     lose(&mut installation, &["alpha-1", "alpha-2", "alpha-3"], &[0, 1]);

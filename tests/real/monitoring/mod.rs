@@ -254,7 +254,7 @@ fn run_typical_commands(installation: &Installation, source: &str) {
     let back = installation.scratch().join("back");
     let mut adding = installation.command();
     adding.args(["user", "add", "--quota", "1GiB", "bob"]).env("DBFS_NEW_PASSWORD", "good enough for anybody");
-    Ran::from(adding.output().unwrap()).ok();
+    Ran::of(&mut adding).ok();
     for _ in 0..2 {
         installation.run(["upload", source, "/admin/f"]).ok();
         installation.run(["download", "/admin/f", back.to_str().unwrap()]).ok();

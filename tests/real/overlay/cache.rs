@@ -198,7 +198,7 @@ fn cache_releases_its_space_for_stored_data() {
         Isolation::Unavailable => return skip("mounting a small file system needs root"),
     }
     let script = "mkdir /run/small; mount -t tmpfs -o size=160M,mode=700 small /run/small";
-    Ran::from(Command::new("sh").args(["-ec", script]).output().unwrap()).ok();
+    Ran::of(Command::new("sh").args(["-ec", script])).ok();
     let mut overlay = Overlay::start(2, 1, &[]);
     let small = [
         ("DBFS__CHUNKSERVER__CACHE__DIRECTORY", "/run/small/cache"),

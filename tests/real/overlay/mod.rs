@@ -52,8 +52,7 @@ impl Overlay {
         let source = self.source();
         self.files.insert(path.to_owned(), write_generated(&source, length, self.seed));
         let ran = self.run_at(home, &format!("upload --json {} {path}", source.display())).ok();
-        let receipt: Value = serde_json::from_str(ran.out.lines().next().unwrap()).unwrap();
-        receipt["cluster"].as_str().unwrap().to_owned()
+        ran.rows()[0]["cluster"].as_str().unwrap().to_owned()
     }
 
     /// The local file of the last upload.

@@ -52,8 +52,7 @@ fn confirm_without_two_disks(prefix: &str, absence: Absence, directory: &str) {
     });
     let absent = json!(["1 disk of node alpha-2", "1 disk of node alpha-3"]);
     until("the absent disks", || report(&installation)["absent_disks"] == absent);
-    let refused = installation.run(["backup", "confirm", "--yes"]);
-    assert!(refused.code == 5 && refused.err.contains("E_DISK_ABSENT"), "{refused:?}");
+    installation.run(["backup", "confirm", "--yes"]).fails(5, "E_DISK_ABSENT");
     confirm_with(&installation, &["--force"]);
 
     for node in unmounted {

@@ -42,7 +42,7 @@ impl Trial {
         }
         // The restore is refused while it reaches a member.
         installation.kill_all();
-        Ran::from(restore.output().unwrap()).ok();
+        Ran::of(&mut restore).ok();
         installation.start_missing();
         wait_until_ready(installation);
         trial

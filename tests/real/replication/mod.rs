@@ -49,7 +49,7 @@ impl Sites {
         let digest = self.generate(length);
         let ran = self.installation.run(["upload", "--json", self.source().to_str().unwrap(), path]).ok();
         self.files.insert(path.to_owned(), digest);
-        serde_json::from_str(ran.out.lines().next().unwrap()).unwrap()
+        ran.rows().remove(0)
     }
 
     /// Uploads a file of each length, and returns the cluster that received the last.

@@ -73,7 +73,7 @@ fn webhooks_use_the_proxy_of_the_environment() {
     let mut pytest = pytest(&installation, &format!("{DIRECTORY}/test_webhook_proxy.py"), false);
     // Only the servers use the proxy.
     pytest.env_remove("http_proxy").env_remove("https_proxy").env("PROXY_PORT", port);
-    println!("{}", Ran::from(pytest.output().unwrap()).ok().out);
+    println!("{}", Ran::of(&mut pytest).ok().out);
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn run(file: &str, shape: Shape, gateways: u32, overrides: Overrides) {
     let installation = Installation::start_with_gateways(shape, gateways, &[SMALL_SEGMENTS, overrides].concat());
     let uses_tls = overrides.iter().any(|(name, _)| name.ends_with("TLS__ENABLED"));
     let mut pytest = pytest(&installation, &format!("{DIRECTORY}/{file}"), uses_tls);
-    println!("{}", Ran::from(pytest.output().unwrap()).ok().out);
+    println!("{}", Ran::of(&mut pytest).ok().out);
 }
 
 /// The command that runs the tests at `path`, which can import `harness.py`.

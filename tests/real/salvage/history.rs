@@ -7,7 +7,6 @@ use client::upload::{Source, UploadOptions};
 use dbfs_tests::{Installation, Shape, write_generated};
 use proto::mounts::v1 as mounts;
 use proto::objects::{Purpose, path_of_key, v1 as objects};
-use serde_json::Value;
 
 use super::stopped::{Files, StoppedInstallation, files_in};
 use crate::clients::connect;
@@ -20,10 +19,6 @@ const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 2 };
 
 pub(super) fn current_files() -> Files {
     history_fixture::current().into_iter().map(|(path, digest)| (path[1..].to_owned(), digest)).collect()
-}
-
-fn json_lines(text: &str) -> Vec<Value> {
-    text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 #[test]
@@ -40,7 +35,7 @@ fn shared_content_and_earlier_versions_are_salvaged() {
     let ran = copy.run("salvage data --to out").ok();
     assert!(ran.err.contains("earlier versions are not written"), "{}", ran.err);
     assert_eq!(files_in(&copy.path("out")), current_files());
-    let lines = json_lines(&copy.run("salvage data --trash --json --to out").ok().out);
+    let lines = copy.run("salvage data --trash --json --to out").ok().rows();
     assert_eq!(lines.last().unwrap()["totals"]["present"], current_files().len());
     let mut expected = current_files();
     for (id, (path, digest)) in &earlier {
@@ -123,7 +118,7 @@ fn write_fragment(source: &Installation) {
 
 /// The settings of the bucket `keys`, the paths in its trash, and the keys of both buckets with their attributes.
 fn describe_objects(installation: &Installation) -> Vec<String> {
-    let trash = json_lines(&installation.run(["trash", "list", "/keys", "--json"]).ok().out);
+    let trash = installation.run(["trash", "list", "/keys", "--json"]).ok().rows();
     let mut lines: Vec<String> = trash.iter().map(|item| item["path"].to_string()).collect();
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let client = connect(installation).await;

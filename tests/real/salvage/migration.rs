@@ -19,7 +19,7 @@ fn run_as(target: &Installation, user: &str, arguments: &[&str]) -> Ran {
     let run = |arguments: &[&str]| {
         let mut command = target.command();
         command.env("XDG_CONFIG_HOME", target.scratch().join(user)).env("DBFS_PASSWORD", PASSWORD);
-        Ran::from(command.args(arguments).output().unwrap())
+        Ran::of(command.args(arguments))
     };
     let (status, ca) = (target.status().unwrap(), target.data().join("ca/ca.pem"));
     let address = status["names"]["leader_control"].as_str().unwrap();
@@ -121,8 +121,7 @@ fn check_namesakes(target: &Installation, source: &StoppedInstallation) {
     let admin = Actor::admin(target);
     let refuses = |names: &str| {
         for options in [&["--no-tiers", "-n"][..], &["--no-tiers"]] {
-            let ran = salvage(target, source, options);
-            assert!(ran.code == 6 && ran.err.contains(&format!("--merge {names},")), "{ran:?}");
+            salvage(target, source, options).fails(6, &format!("--merge {names},"));
         }
         assert_eq!(admin.ok("list /admin"), "");
         assert_eq!(salvage(target, source, &["--no-tiers", "-n", "--merge", names]).code, 9);
@@ -144,8 +143,7 @@ fn check_own_files(target: &Installation, source: &StoppedInstallation) {
     let admin = Actor::admin(target);
     std::fs::write(target.scratch().join("own"), "private").unwrap();
     admin.ok("upload own /admin/own");
-    let ran = salvage(target, source, &["--no-tiers"]);
-    assert!(ran.code == 6 && ran.err.contains("--merge /admin,"), "{ran:?}");
+    salvage(target, source, &["--no-tiers"]).fails(6, "--merge /admin,");
     assert_eq!(admin.column("name", "user list"), ["admin"]);
     assert_eq!(salvage(target, source, &["--no-tiers", "-n", "--merge", "/admin"]).code, 9);
     admin.ok("delete --permanent --yes /admin/own");

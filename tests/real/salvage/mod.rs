@@ -89,7 +89,7 @@ fn second_run_completes_the_first_and_replaces_nothing() {
 fn salvaged_entries_get_at_most_their_stored_modes() {
     let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
     let scratch = installation.scratch().to_owned();
-    let shell = |script| Ran::from(Command::new("sh").args(["-ec", script]).current_dir(&scratch).output().unwrap());
+    let shell = |script| Ran::of(Command::new("sh").args(["-ec", script]).current_dir(&scratch));
     shell("mkdir -p s/home s/ro s/kept out/admin/s/kept; chmod 755 out/admin/s/kept").ok();
     shell("cd s; touch key home/f home/gone kept/f; chmod 400 key; chmod 700 home kept; chmod 500 ro").ok();
     installation.run(["upload", "-r", "--preserve", scratch.join("s").to_str().unwrap(), "/admin/s"]).ok();

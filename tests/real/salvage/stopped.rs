@@ -51,7 +51,7 @@ impl StoppedInstallation {
     /// Copies the directory of an installation that has stopped.
     pub(super) fn copy_of(data: &Path) -> Self {
         let stopped = Self(tempfile::tempdir().unwrap());
-        Ran::from(Command::new("cp").arg("-a").arg(data).arg(stopped.path("data")).output().unwrap()).ok();
+        Ran::of(Command::new("cp").arg("-a").arg(data).arg(stopped.path("data"))).ok();
         stopped
     }
 
@@ -73,7 +73,7 @@ impl StoppedInstallation {
         let before = snapshot();
         let mut command = Command::new(dbfs_binary());
         command.env_clear().env("HOME", self.path("home")).current_dir(self.0.path()).args(arguments.split(' '));
-        let ran = Ran::from(command.output().unwrap());
+        let ran = Ran::of(&mut command);
         assert!(snapshot() == before, "`dbfs {arguments}` changed the installation");
         ran
     }

@@ -6,8 +6,7 @@ const JOIN: &str = "--join 10.0.0.1 --token-file token --disk d1";
 
 #[track_caller]
 fn check_refused(machine: &Machine, flags: &str, cause: &str) {
-    let ran = machine.run(&format!("server --prepare {flags}"));
-    assert!(ran.code != 0 && ran.err.contains(cause), "{cause}: {}{}", ran.out, ran.err);
+    machine.refuse(&format!("server --prepare {flags}"), cause);
     assert_eq!(machine.shell("find . -mindepth 1 ! -name token ! -name d1").ok().out, "", "{cause}");
 }
 

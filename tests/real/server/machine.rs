@@ -27,7 +27,7 @@ pub(super) fn enter_network(processes: u32) -> bool {
 }
 
 fn shell(script: &str) -> Ran {
-    Ran::from(Command::new("sh").args(["-ec", script]).output().unwrap()).ok()
+    Ran::of(Command::new("sh").args(["-ec", script])).ok()
 }
 
 pub(super) struct Machine {
@@ -113,9 +113,7 @@ impl Machine {
     /// Runs a command that must fail, and returns its error.
     #[track_caller]
     pub(super) fn refuse(&self, words: &str, cause: &str) -> String {
-        let ran = self.run(words);
-        assert!(ran.code != 0 && ran.err.contains(cause), "{words}: {}{}", ran.out, ran.err);
-        ran.err
+        self.run(words).refuses(cause).err
     }
 
     pub(super) fn reload(&self) {

@@ -70,7 +70,7 @@ impl Actor {
 
     #[track_caller]
     pub(crate) fn exits(&self, code: i32, line: &str) -> Ran {
-        let ran = Ran::from(self.command(line).output().unwrap());
+        let ran = Ran::of(&mut self.command(line));
         assert_eq!(ran.code, code, "dbfs {line}\n{}", ran.err);
         ran
     }

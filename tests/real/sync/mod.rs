@@ -88,7 +88,7 @@ struct Scenario<'a> {
 impl Scenario<'_> {
     #[track_caller]
     fn shell(&self, script: &str) -> String {
-        Ran::from(Command::new("sh").args(["-ec", script]).current_dir(&self.directory).output().unwrap()).ok().out
+        Ran::of(Command::new("sh").args(["-ec", script]).current_dir(&self.directory)).ok().out
     }
 
     /// File permissions apply to the command even if the test runs as root.
@@ -111,7 +111,7 @@ impl Scenario<'_> {
 
     #[track_caller]
     fn exits(&self, code: i32, line: &str) -> Ran {
-        let mut ran = Ran::from(self.command(line).output().unwrap());
+        let mut ran = Ran::of(&mut self.command(line));
         assert_eq!(ran.code, code, "dbfs {line}\n{}{}", ran.out, ran.err);
         ran.out = ran.out.replace(&format!("/{}", self.bucket), "@");
         ran
@@ -126,8 +126,7 @@ impl Scenario<'_> {
     /// `fields`. Returns the sorted rows.
     #[track_caller]
     fn rows(&self, code: i32, line: &str, fields: &[&str]) -> Vec<String> {
-        let out = self.exits(code, &format!("{line} --json")).out;
-        let rows = out.lines().map(|row| serde_json::from_str::<Value>(row).unwrap());
+        let rows = self.exits(code, &format!("{line} --json")).rows().into_iter();
         let text = |row: Value| fields.iter().map(|field| row[field].as_str().unwrap()).collect::<Vec<_>>().join(" ");
         let mut rows: Vec<String> = rows.filter(|row| row.get("summary").is_none()).map(text).collect();
         rows.sort();

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use dbfs_tests::{S3Server, until};
+use dbfs_tests::{Ran, S3Server, until};
 use serde_json::json;
 
 use super::proxy::Fault;
@@ -12,16 +12,11 @@ const FILE: &str = "/admin/file";
 
 /// Sends a signed request about the bucket, and returns the reply.
 fn curl(server: &S3Server, query: &str, arguments: &[&str]) -> String {
-    let output = Command::new("curl")
-        .args(["--silent", "--fail-with-body", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3"])
-        .args(["--user", &format!("{}:{}", S3Server::KEY_ID, S3Server::SECRET)])
-        .args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"])
-        .args(arguments)
-        .arg(format!("{}/{}{query}", server.endpoint(), S3Server::BUCKET))
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).unwrap()
+    let mut curl = Command::new("curl");
+    curl.args(["--silent", "--fail-with-body", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3"]);
+    curl.args(["--user", &format!("{}:{}", S3Server::KEY_ID, S3Server::SECRET)]);
+    curl.args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]).args(arguments);
+    Ran::of(curl.arg(format!("{}/{}{query}", server.endpoint(), S3Server::BUCKET))).ok().out
 }
 
 #[test]

@@ -21,7 +21,7 @@ fn lose_and_restore(tiered: &mut TierFixture, lost: &[&str], backups: &str, envi
     }
     let mut restore = tiered.installation.command();
     restore.args(["backup", "restore", backups, "--yes", "--data"]).arg(data).envs(environment.iter().copied());
-    Ran::from(restore.output().unwrap()).ok();
+    Ran::of(&mut restore).ok();
     SERVERS.iter().for_each(|name| tiered.installation.restart(name, environment));
 }
 
@@ -174,8 +174,7 @@ fn trial_takes_a_live_tier_only_by_force_and_the_displaced_side_deletes_nothing(
     for line in ["backup report", "backup confirm --force --yes", "tier take-over cold -n"] {
         trial.run_until_ok(&tiered.installation, line);
     }
-    let refused = trial.run(&tiered.installation, "tier take-over cold --yes");
-    assert!(refused.code == 6 && refused.err.contains("another installation wrote owners/"), "{refused:?}");
+    trial.run(&tiered.installation, "tier take-over cold --yes").fails(6, "another installation wrote owners/");
 
     // The original deletes a file that the trial still has, and stores one that the trial does not know.
     trial.run(&tiered.installation, "tier take-over cold --force --yes").ok();

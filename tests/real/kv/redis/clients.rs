@@ -22,7 +22,7 @@ fn clients_and_libraries_work_across_failovers() {
     let valkey_cli = |address: &str, arguments: &str| {
         let mut command = Command::new("valkey-cli");
         command.args(["--no-auth-warning", "-u", &format!("rediss://{id}:{secret}@{address}"), "--cacert"]).arg(&ca);
-        Ran::from(command.args(arguments.split(' ')).output().unwrap())
+        Ran::of(command.args(arguments.split(' ')))
     };
     assert_eq!(valkey_cli(&addresses[0], "mset cli:a 1 cli:b 2").ok().out, "OK\n");
     assert_eq!(valkey_cli(&addresses[1], "-3 -c incr cli:b").ok().out, "3\n");
@@ -31,7 +31,7 @@ fn clients_and_libraries_work_across_failovers() {
     let leader = leader_of(&installation, "data", 0);
     let mut python = python(&installation, "redis_py.py");
     python.args([&id, &secret, &installation.process(&leader).pid.unwrap().to_string()]).args(&addresses);
-    Ran::from(python.output().unwrap()).ok();
+    Ran::of(&mut python).ok();
 
     let replies = addresses.iter().map(|address| valkey_cli(address, "get cli:b").out);
     assert_eq!(replies.filter(|reply| reply == "3\n").count(), 2);
@@ -58,7 +58,7 @@ fn libraries_work(installation: &Installation, url: &str) {
     if !Command::new("python3").args(["-c", "import django, limits"]).output().unwrap().status.success() {
         return skip("install Django and limits with `pip install django limits`");
     }
-    Ran::from(python(installation, "libraries.py").arg(format!("{url}?socket_timeout=60")).output().unwrap()).ok();
+    Ran::of(python(installation, "libraries.py").arg(format!("{url}?socket_timeout=60"))).ok();
 }
 
 fn a_lock_has_one_holder_while_nodes_are_killed(installation: &mut Installation, urls: &[String]) {

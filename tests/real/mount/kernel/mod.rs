@@ -77,7 +77,7 @@ pub(crate) fn shell(installation: &Installation, script: &str) -> Command {
 
 #[track_caller]
 pub(crate) fn run(installation: &Installation, script: &str) -> String {
-    Ran::from(shell(installation, script).output().unwrap()).ok().out
+    Ran::of(&mut shell(installation, script)).ok().out
 }
 
 /// A directory below the scratch directory. Dropping it aborts a mount that is still there, which frees every process

@@ -79,7 +79,7 @@ fn run_pjdfstest(flags: &[&str]) {
     // The quota must refuse the huge files of the suite even if its answer is slow, which a long timeout allows.
     let mount = Mounted::new(&installation, "mnt", &[flags, &["--allow-other", "--outage-timeout", "600s"]].concat());
     let script = r#"NO_COLOR=1 pjdfstest --configuration-file pjdfstest.toml --path "$PWD/mnt""#;
-    let ran = Ran::from(shell(&installation, script).output().unwrap());
+    let ran = Ran::of(&mut shell(&installation, script));
     let with_result = |result| ran.out.lines().filter_map(move |line| line.strip_suffix(result)).map(str::trim);
     let is_expected = |test: &str| EXPECTED_FAILURES.iter().any(|prefix| test.starts_with(prefix));
     let unexpected: Vec<_> = with_result(" FAILED").filter(|test| !is_expected(test)).collect();

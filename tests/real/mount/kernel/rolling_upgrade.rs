@@ -1,7 +1,7 @@
 //! A program appends throughout an upgrade of the servers. Then the client, the mount and the gateway of the previous
 //! release use files with patches, holes and hard links (P12). Its mount also respects ACLs (P13).
 
-use dbfs_tests::{Installation, Ran, Role, Shape};
+use dbfs_tests::{Installation, Role, Shape};
 
 use super::appenders::{Appenders, LOG};
 use super::owners::{SHAPE, UNCACHED, run_script};
@@ -42,8 +42,7 @@ fn previous_release_uses_files_that_changed_in_place() {
     }
     let previous = previous_release();
     let mut installation = Installation::nothing_yet(&[]);
-    Ran::from(installation.up_with_gateways(&previous, Shape::ONE_CLUSTER, 1).arg("--detach").output().unwrap()).ok();
-    installation.adopt();
+    installation.launch(&mut installation.up_with_gateways(&previous, Shape::ONE_CLUSTER, 1));
     let old_client = installation.caller().with_program(&previous);
     let old_mount = Mounted::with_command(&installation, old_client.command(), "old", &[], "");
     let early_mount = Mounted::new(&installation, "early", &[]);

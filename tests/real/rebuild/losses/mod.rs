@@ -144,8 +144,7 @@ fn retirement_names_its_losses_first_and_keeps_tiered_files_unless_told_otherwis
     assert_eq!(planned["stores"][0], "keys");
     until("an incomplete report", || site.run("heal status --files").ok().err.contains("it does not report"));
     assert_eq!(site.run("heal status --files").ok().out, "", "a cluster that is down is no loss");
-    let refused = site.run("cluster retire alpha --yes");
-    assert!(refused.code == 6 && refused.err.contains("dbfs backup restore"), "{refused:?}");
+    site.run("cluster retire alpha --yes").fails(6, "dbfs backup restore");
     until("the retirement", || site.installation.try_run(["cluster", "retire", "alpha", "--yes", "--discard-tiered"]));
     site.assert_lost(&lost);
     site.assert_keys(true);
@@ -188,8 +187,7 @@ fn lost_locked_version_blocks_a_drain_until_it_is_written_off() {
     report(&site.installation);
     give_up_recovery(&site);
     site.run("cluster drain beta --cancel").ok();
-    let blocked = site.run("cluster drain alpha --wait");
-    assert!(blocked.code == 8 && blocked.err.contains("heal write-off"), "{blocked:?}");
+    site.run("cluster drain alpha --wait").fails(8, "heal write-off");
     site.write_off(&lost);
     site.run("cluster drain alpha --wait").ok();
     site.assert_lost(&Names::new());

@@ -46,10 +46,6 @@ pub(super) fn names<'a>(objects: impl IntoIterator<Item = &'a Value>) -> Names {
     objects.into_iter().map(name).collect()
 }
 
-fn lines(ran: &Ran) -> Vec<Value> {
-    ran.out.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
-}
-
 impl Site {
     /// Returns `None` if the test is skipped.
     pub(super) fn start(shape: Shape, overrides: &[(&str, &str)]) -> Option<Self> {
@@ -208,7 +204,7 @@ impl Site {
     /// The lost files that `heal status --files` names; `None` if the report is incomplete.
     pub(super) fn reported(&self) -> Option<Names> {
         let ran = self.installation.try_run(["heal", "status", "--files", "--json"])?;
-        (!ran.err.contains("not known yet")).then(|| names(lines(&ran).iter().filter(|it| it["lost"] == true)))
+        (!ran.err.contains("not known yet")).then(|| names(ran.rows().iter().filter(|it| it["lost"] == true)))
     }
 
     /// Waits until exactly `expected` is reported. Then checks that these items fail permanently, even if the download
@@ -250,7 +246,7 @@ impl Site {
 
     /// Writes off all lost content, and waits until none is reported.
     pub(super) fn write_off(&mut self, expected: &Names) {
-        let planned = lines(&self.run("heal write-off -n --json").ok());
+        let planned = self.run("heal write-off -n --json").ok().rows();
         assert_eq!(names(&planned[..planned.len() - 1]), *expected);
         assert_eq!(self.run("heal write-off").code, 2, "it must ask");
         assert_eq!(self.run("heal write-off --yes --json").ok().json()["written_off"], expected.len());

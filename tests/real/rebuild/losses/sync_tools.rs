@@ -41,7 +41,7 @@ fn rclone(installation: &Installation, key: &Value, line: &str) -> Ran {
     shell.envs([("RCLONE_S3_PROVIDER", "Other"), ("RCLONE_S3_ENDPOINT", &installation.s3_url(0))]);
     shell.envs([("RCLONE_S3_ACCESS_KEY_ID", id), ("RCLONE_S3_SECRET_ACCESS_KEY", secret)]);
     shell.envs([("RCLONE_WEBDAV_USER", id), ("RCLONE_WEBDAV_URL", &format!("{}/dav", installation.gateway_url(0)))]);
-    Ran::from(shell.output().unwrap())
+    Ran::of(&mut shell)
 }
 
 fn import(installation: &Installation, key: &Value) -> Ran {
@@ -49,7 +49,7 @@ fn import(installation: &Installation, key: &Value) -> Ran {
     command.args(["import", "s3://source", "/imported", "--endpoint-url", &installation.s3_url(0)]);
     command.env("AWS_ACCESS_KEY_ID", key["access_key_id"].as_str().unwrap());
     command.env("AWS_SECRET_ACCESS_KEY", key["secret_access_key"].as_str().unwrap());
-    Ran::from(command.output().unwrap())
+    Ran::of(&mut command)
 }
 
 #[test]
