@@ -48,7 +48,7 @@ fn users_can_access_only_their_own_files() {
 fn newline_in_a_name_cannot_forge_a_log_line() {
     const NAME: &str = "eve\n2026-01-01T00:00:00Z ERROR forged";
     let filter = ("DBFS__LOG__FILTER", "info,dbfs_supernode=debug,dbfs_chunkserver=debug");
-    let mut installation = Installation::start_with(Shape { supernodes: 1, clusters: 1, nodes: 1 }, &[filter]);
+    let mut installation = Installation::start_with(Shape::SMALLEST, &[filter]);
     installation.restart("alpha-1", &[("DBFS__CHUNKSERVER__NODE", NAME)]);
     let mut anonymous = installation.command();
     anonymous.env("DBFS_USER", NAME).env("DBFS_PASSWORD", "not the password");
@@ -75,7 +75,6 @@ fn check_wrong_passwords(installation: &Installation, supernode: &str, ca: &str)
     assert_eq!((known.code, unknown.code), (4, 4), "{}", known.err);
     let first = |ran: &Ran| ran.err.lines().next().unwrap_or_default().to_owned();
     assert_eq!(first(&known).replace("ann", "x"), first(&unknown).replace("zoe", "x"));
-    let logs = installation.processes.iter().map(|process| std::fs::read_to_string(&process.log).unwrap());
-    let logged: String = logs.collect();
+    let logged = installation.logs();
     assert!(logged.lines().any(|line| line.contains("login refused") && line.contains("zoe")));
 }

@@ -56,7 +56,7 @@ async fn concurrent_appends_land_once_although_the_leader_is_killed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_patches_appends_keep_the_chunks_and_the_metadata() {
-    let installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
+    let installation = Installation::start(Shape::SMALLEST);
     let admin = Actor::admin(&installation);
     let client = connect(&installation).await;
     Box::pin(append_concurrently(&client, &"/admin/log".parse().unwrap(), 4)).await;

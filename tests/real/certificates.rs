@@ -52,7 +52,6 @@ fn ca_is_rotated_under_load() {
         }
         // After a restart, each process must connect to all others with only the new CA.
         for name in ["supernode-1", "alpha-1", "alpha-2"] {
-            installation.process(name).kill();
             installation.restart(name, &[]);
             installation.wait_until_healthy();
         }
@@ -68,7 +67,7 @@ fn ca_is_rotated_under_load() {
 #[test]
 #[ignore = "soak"]
 fn node_with_a_new_key_is_accepted_by_supernodes_that_start_late() {
-    let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
+    let mut installation = Installation::start(Shape::SMALLEST);
     installation.kill_all();
     let path = |name: &str| installation.data().join(name).display().to_string();
     let (ca, identity) = (path("ca"), path("alpha-1/identity"));
@@ -142,8 +141,7 @@ fn write_key(path: &Path, key: &KeyPair) {
 fn a_node_gets_a_foreign_certificate(installation: &mut Installation, foreign: &ForeignCa) {
     let identity = installation.process("alpha-2").config.with_file_name("identity");
     foreign.issue("alpha.chunkserver.dbfs.internal", &identity);
-    let log = installation.process("alpha-2").log.clone();
-    until("the identity reload", || std::fs::read_to_string(&log).unwrap().contains("identity reloaded").then_some(()));
+    until("the identity reload", || installation.log_of("alpha-2").contains("identity reloaded"));
     installation.restart("alpha-2", &[]);
     installation.wait_until_healthy();
 }
@@ -173,7 +171,7 @@ fn certificates_are_renewed(installation: &Installation, ca: &str) {
 
 #[test]
 fn doctor_reports_certificates_for_another_address_until_they_are_renewed() {
-    let mut installation = Installation::start_with_gateways(Shape { supernodes: 1, clusters: 1, nodes: 1 }, 1, &[]);
+    let mut installation = Installation::start_with_gateways(Shape::SMALLEST, 1, &[]);
     let data = installation.data().display().to_string();
     let renew = |installation: &Installation, host: &str| {
         for name in ["gateway-1", "alpha-1"] {

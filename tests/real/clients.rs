@@ -13,10 +13,9 @@ pub(crate) async fn connect(installation: &Installation) -> Client {
 
 pub(crate) async fn connect_with(installation: &Installation, cache: CacheSettings) -> Client {
     let ca = std::fs::read_to_string(installation.data().join("ca/ca.pem")).unwrap();
-    let client =
-        Client::connect(Settings { cache, ..Settings::new(vec![installation.processes[0].control.clone()], ca) }).await;
-    let (client, password) = (client.unwrap(), installation.data().join("admin.password"));
-    client.login("admin", std::fs::read_to_string(password).unwrap().trim()).await.unwrap();
+    let settings = Settings { cache, ..Settings::new(vec![installation.processes[0].control.clone()], ca) };
+    let client = Client::connect(settings).await.unwrap();
+    client.login("admin", &installation.admin_password()).await.unwrap();
     client
 }
 

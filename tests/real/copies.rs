@@ -1,10 +1,12 @@
 //! Copied data directories, as from a cloned machine or a restored backup. Only one process may run under each
 //! identity. A copy that lacks log entries of its original must not start until its log is deleted.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
-use dbfs_tests::{Foreground, Installation, Role, Shape, digest_of, is_ready, until, write_generated};
+use dbfs_tests::{Foreground, Installation, Ran, Role, Shape, digest_of, is_ready, until, write_generated};
+
+use crate::start_up::on_other_ports;
 
 /// A copy of a process's directory. Its configuration uses the copied directory and different ports.
 struct ClonedDirectory {
@@ -15,26 +17,15 @@ struct ClonedDirectory {
 
 impl ClonedDirectory {
     fn of(installation: &Installation, name: &str) -> Self {
-        let process = installation.processes.iter().find(|one| one.name == name);
-        let process = process.unwrap();
+        let process = installation.find(name);
         let copy = installation.scratch().join(format!("copy of {name}"));
         // Segments have holes, so `--sparse` keeps the copy small.
-        let copying = Command::new("cp")
-            .args(["--recursive", "--sparse=always"])
-            .arg(installation.data().join(name))
-            .arg(&copy)
-            .status();
-        assert!(copying.unwrap().success());
-        let config = copy.join("config.yaml");
-        let mut text = std::fs::read_to_string(&config).unwrap();
         let original = installation.data().join(name);
-        text = text.replace(original.to_str().unwrap(), copy.to_str().unwrap());
-        for address in [&process.control, &process.data, &process.metrics] {
-            if !address.is_empty() {
-                text = text.replace(address.as_str(), "127.0.0.1:0");
-            }
-        }
-        std::fs::write(&config, text).unwrap();
+        Ran::of(Command::new("cp").args(["--recursive", "--sparse=always"]).arg(&original).arg(&copy)).ok();
+        let config = copy.join("config.yaml");
+        let text =
+            std::fs::read_to_string(&config).unwrap().replace(original.to_str().unwrap(), copy.to_str().unwrap());
+        std::fs::write(&config, on_other_ports(installation, name, text)).unwrap();
         Self {
             role: match process.role {
                 Role::Supernode | Role::Gateway => "supernode",
@@ -63,10 +54,6 @@ impl ClonedDirectory {
     }
 }
 
-fn log_contains(log: &Path, text: &str) -> bool {
-    std::fs::read_to_string(log).is_ok_and(|log| log.contains(text))
-}
-
 /// The lag of the member `name` in log entries, from `status`.
 fn lag(status: &serde_json::Value, name: &str) -> Option<u64> {
     if status["name"] == name && status["lag_entries"].is_u64() {
@@ -83,13 +70,7 @@ fn lag(status: &serde_json::Value, name: &str) -> Option<u64> {
 #[ignore = "soak"]
 fn cloned_directory_is_refused_whether_original_is_up_or_down() {
     let mut installation = Installation::start(Shape::ONE_CLUSTER);
-    let (names, alpha) = (installation.leader_of("names"), installation.leader_of("alpha"));
-    let follower = |role: Role, leader: &str| {
-        let mut all = installation.processes.iter();
-        let found = all.find(|process| process.role == role && process.name != leader);
-        found.unwrap().name.clone()
-    };
-    let originals = [follower(Role::Supernode, &names), follower(Role::Chunkserver, &alpha)];
+    let originals = ["names", "alpha"].map(|group| installation.follower_of(group));
     for name in &originals {
         installation.process(name).kill();
     }
@@ -100,9 +81,8 @@ fn cloned_directory_is_refused_whether_original_is_up_or_down() {
     installation.wait_until_healthy();
     for (name, copy) in originals.iter().zip(&copies) {
         copy.assert_start_refused(&[&copy.original, "is a copy of that node's", "stop one of the two"]);
-        let log = installation.process(name).log.clone();
         until(&format!("{name} to log that its data directory was copied"), || {
-            log_contains(&log, "started from a copy of this node's data directory").then_some(())
+            installation.log_of(name).contains("started from a copy of this node's data directory")
         });
     }
     let source = installation.scratch().join("source");
@@ -136,8 +116,7 @@ fn cloned_directory_is_refused_whether_original_is_up_or_down() {
         common::disk::rename_durably(&copy.config.with_file_name("data"), &data).unwrap();
         std::fs::remove_file(data.join(log)).unwrap();
         installation.restart(name, &[]);
-        let probes = installation.process(name).metrics.clone();
-        until(&format!("{name} to serve from the old copy"), || is_ready(&probes).then_some(()));
+        until(&format!("{name} to serve from the old copy"), || is_ready(&installation.find(name).metrics));
     }
     installation.wait_until_healthy();
     let back = installation.scratch().join("back");

@@ -9,7 +9,6 @@ use proto::objects::{PART_BYTES_MIN, Purpose, path_of_key};
 use crate::sharing::actor::Actor;
 
 const MIB: u64 = 1 << 20;
-const SMALLEST: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
 
 /// Small chunks, and timings that reclaim space in seconds.
 const SETTINGS: [(&str, &str); 6] = [
@@ -23,7 +22,7 @@ const SETTINGS: [(&str, &str); 6] = [
 
 #[test]
 fn copies_share_chunks_and_cross_buckets() {
-    let installation = Installation::start_with(SMALLEST, &SETTINGS);
+    let installation = Installation::start_with(Shape::SMALLEST, &SETTINGS);
     let admin = Actor::admin(&installation);
     copy_keeps_the_chunks_until_it_is_deleted(&installation, &admin);
     trees_keep_metadata_and_empty_directories(&installation, &admin);

@@ -52,16 +52,13 @@ fn is_open(tls: &mut Tls) -> bool {
 }
 
 fn count_log_lines(installation: &Installation, name: &str, text: &str) -> usize {
-    let log = installation.data().join("logs").join(format!("{name}.log"));
-    let log = std::fs::read_to_string(log).unwrap();
-    log.lines().filter(|line| line.contains(text)).count()
+    installation.log_of(name).lines().filter(|line| line.contains(text)).count()
 }
 
 /// The number of elections won by the other members of `member`'s group.
 fn elections(installation: &Installation, member: &str) -> usize {
-    let all = &installation.processes;
-    let member = all.iter().find(|process| process.name == member).unwrap();
-    let others = all.iter().filter(|one| one.cluster == member.cluster && one.name != member.name);
+    let member = installation.find(member);
+    let others = installation.processes.iter().filter(|one| one.cluster == member.cluster && one.name != member.name);
     others.map(|one| count_log_lines(installation, &one.name, "this member is now the leader")).sum()
 }
 

@@ -29,7 +29,7 @@ fn tiers_and_single_sign_on_use_no_proxy_and_follow_no_redirect() {
     let mut variables = vec![("DBFS__SUPERNODE__SSO__ISSUER", server.as_str())];
     variables.extend([("DBFS__SUPERNODE__SSO__CLIENT_ID", "dbfs"), ("no_proxy", "other"), ("NO_PROXY", "other")]);
     variables.extend(["http_proxy", "HTTP_PROXY", "all_proxy", "ALL_PROXY"].map(|name| (name, elsewhere.as_str())));
-    let installation = Installation::start_with(Shape { supernodes: 1, clusters: 1, nodes: 1 }, &variables);
+    let installation = Installation::start_with(Shape::SMALLEST, &variables);
 
     let file = installation.scratch().join("credentials").display().to_string();
     std::fs::write(&file, "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=secret\n").unwrap();

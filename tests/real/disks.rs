@@ -165,8 +165,7 @@ fn machines_are_replaced_one_after_the_other() {
         let victim = pair.remove(0);
         survivor = pair.remove(0);
         let old = until("the node to be live", || stored.live_node(&victim))["node"].clone();
-        stored.installation.process(&victim).kill();
-        std::fs::remove_dir_all(stored.installation.data().join(&victim).join("data")).unwrap();
+        stored.installation.wipe(&victim);
         stored.installation.restart(&victim, &[]);
         until("the new node to be live", || {
             let is_new = |node: &Value| node["name"] == victim && node["node"] != old && node["state"] == "live";

@@ -62,7 +62,7 @@ fn a_node_is_drained_under_load_switched_off_and_retired() {
     });
     installation.restart(&victim, &[]);
     until("the retired process to exit", || installation.process(&victim).has_exited().then_some(()));
-    let log = std::fs::read_to_string(&installation.process(&victim).log).unwrap();
+    let log = installation.log_of(&victim);
     assert!(log.contains("was retired from the group permanently"), "{log}");
     rejoin_on_retained_volumes(&mut installation, &victim);
     installation.wait_until_healthy();
@@ -133,11 +133,9 @@ fn a_node_that_joins_under_load_takes_its_share() {
     let mut installation = Installation::with_one_supernode(FOUR_NODES, SMALL_SEGMENTS);
     let small = installation.scratch().join("small").to_str().unwrap().to_owned();
     let digest = write_generated(small.as_ref(), 300_000, 2);
-    let leader = installation.leader_of("alpha");
-    let name = ["alpha-1", "alpha-2"].into_iter().find(|name| *name != leader).unwrap();
+    let name = &installation.follower_of("alpha");
     // After its data directory is deleted, the process joins as a new node.
-    installation.process(name).kill();
-    std::fs::remove_dir_all(installation.data().join(name).join("data")).unwrap();
+    installation.wipe(name);
     let (caller, is_over) = (installation.caller(), AtomicBool::new(false));
     let count = std::thread::scope(|scope| {
         let load = scope.spawn(|| {
@@ -152,7 +150,7 @@ fn a_node_that_joins_under_load_takes_its_share() {
         installation.restart(name, &[]);
         until("the new node to have chunks", || {
             let mut nodes = nodes(&installation)?.into_iter();
-            let node = nodes.find(|node| node["name"] == name && node["state"] == "live")?;
+            let node = nodes.find(|node| node["name"] == *name && node["state"] == "live")?;
             (node["copies"].as_u64()? >= 10).then_some(())
         });
         drop(ending);

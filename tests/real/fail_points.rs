@@ -118,11 +118,9 @@ impl CrashFixture {
 
     /// Kills a node that does not lead, and returns its name.
     fn kill_follower(&mut self) -> String {
-        let leader = self.installation.leader_of("alpha");
-        let names = ["alpha-1", "alpha-2", "alpha-3"];
-        let silent = names.into_iter().find(|name| *name != leader).unwrap();
-        self.installation.process(silent).kill();
-        silent.to_owned()
+        let silent = self.installation.follower_of("alpha");
+        self.installation.process(&silent).kill();
+        silent
     }
 
     /// Waits until a process other than `silent` has died.

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use dbfs_tests::{Installation, Role, Shape, digest_of, signal, until, write_generated};
+use dbfs_tests::{Installation, Shape, digest_of, signal, until, write_generated};
 use serde_json::Value;
 
 use crate::chain::Chain;
@@ -37,13 +37,7 @@ fn upload_survives_the_death_of_a_receiving_node() {
     CHAIN.run(|installation| {
         let source = installation.scratch().join("source");
         let digest = write_generated(&source, SOURCE_BYTES, 1);
-        let leader = installation.leader_of("alpha");
-        let victim = installation
-            .processes
-            .iter()
-            .find(|process| process.role == Role::Chunkserver && process.name != leader)
-            .map(|process| process.name.clone())
-            .unwrap();
+        let victim = installation.follower_of("alpha");
         let upload = PausedUpload::begin(installation, source.to_str().unwrap(), "/admin/receiver");
         installation.process(&victim).kill();
         wait_until_suspect(installation, &victim);
@@ -133,9 +127,7 @@ fn an_emptied_disk_is_a_new_node_and_the_old_one_is_retired() {
     let source = installation.scratch().join("source");
     let digest = write_generated(&source, 3 << 20, 5);
     installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();
-    installation.process("alpha-3").kill();
-    let data = installation.data().join("alpha-3/data");
-    std::fs::remove_dir_all(&data).unwrap();
+    installation.wipe("alpha-3");
     let before = ids(&installation);
     installation.restart("alpha-3", &[]);
     until("the emptied node to have joined under a new id", || {
@@ -156,12 +148,8 @@ fn members_with_damaged_databases_fetch_them_from_the_others() {
     let digest = write_generated(&source, 3 << 20, 6);
     installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();
     let before = ids(&installation);
-    let followers = |group: &str, names: [&'static str; 3]| {
-        let leader = installation.leader_of(group);
-        names.into_iter().find(|name| *name != leader).unwrap()
-    };
-    let node = followers("alpha", ["alpha-1", "alpha-2", "alpha-3"]);
-    let supernode = followers("names", ["supernode-1", "supernode-2", "supernode-3"]);
+    let node = &installation.follower_of("alpha");
+    let supernode = &installation.follower_of("names");
     let mut damaged = Vec::new();
     for (name, file) in [(node, "data/group/log.db"), (supernode, "data/state-1.db")] {
         installation.process(name).kill();

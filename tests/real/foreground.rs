@@ -5,8 +5,6 @@ use std::process::Stdio;
 
 use dbfs_tests::{Foreground, Installation, Shape, dbfs_binary, interruptible, signal, until};
 
-const SMALL: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
-
 /// The process id of `name`, from `running.json`.
 fn pid(installation: &Installation, name: &str) -> Option<u32> {
     let text = std::fs::read_to_string(installation.data().join("running.json")).ok()?;
@@ -24,7 +22,7 @@ fn foreground_up_survives_a_replaced_binary_and_a_second_up() {
     let program = installation.scratch().join("dbfs");
     std::fs::copy(dbfs_binary(), &program).unwrap();
     let log = installation.scratch().join("up.log");
-    let mut up = interruptible(&installation.up(&program, SMALL));
+    let mut up = interruptible(&installation.up(&program, Shape::SMALLEST));
     up.stdout(Stdio::null()).stderr(std::fs::File::create(&log).unwrap());
     let mut foreground = Foreground(up.spawn().unwrap());
     let supervises = || {

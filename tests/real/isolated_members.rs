@@ -15,7 +15,7 @@ fn links_within_groups(status: &Value) -> BTreeSet<[String; 2]> {
 
 #[test]
 fn status_at_an_isolated_supernode_blames_the_isolated_members() {
-    let mut installation = Installation::start(Shape { supernodes: 3, clusters: 1, nodes: 3 });
+    let mut installation = Installation::start(Shape::ONE_CLUSTER);
     let relay = Relay::between(&mut installation);
     installation.wait_until_healthy();
     // Both leaders lose their groups. The deposed leader of the cluster still reaches the supernodes.

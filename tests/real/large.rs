@@ -5,7 +5,7 @@ use std::fs::File;
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
-use dbfs_tests::{Installation, Process, Role, Shape, peak_memory_of, until, within, write_generated};
+use dbfs_tests::{Installation, Process, Shape, peak_memory_of, until, within, write_generated};
 
 const SIZE: u64 = 3 << 28;
 const MIB: u64 = 1 << 20;
@@ -74,11 +74,9 @@ fn control_plane_bytes(installation: &Installation, process: &Process) -> f64 {
 
 /// Nodes received every byte from a client once, and forwarded it once.
 fn assert_bytes_forwarded_once(installation: &Installation) {
-    let nodes = || installation.processes.iter().filter(|process| process.role == Role::Chunkserver);
-    let sum = |metric: &str| nodes().map(|process| installation.metric(&process.name, metric)).sum::<f64>();
     let sent = 2.0 * SIZE as f64;
-    let received = sum("dbfs_data_received_bytes_total");
-    let forwarded = sum("dbfs_data_forwarded_bytes_total");
+    let received = installation.metric_sum("dbfs_data_received_bytes_total");
+    let forwarded = installation.metric_sum("dbfs_data_forwarded_bytes_total");
     assert!(forwarded >= sent && forwarded < sent * 1.1, "{forwarded} bytes forwarded of {sent}");
     assert!(received >= 2.0 * sent && received < 2.2 * sent, "{received} bytes received, expected 2 x {sent}");
     for path in ["/admin/large", "/admin/streamed"] {

@@ -22,14 +22,14 @@ impl OldReader {
     pub(crate) fn new(installation: &Installation) -> Self {
         let supernodes = installation.processes.iter().filter(|it| it.role == dbfs_tests::Role::Supernode);
         let supernodes: Vec<_> = supernodes.map(|it| it.control.clone()).collect();
-        let password = std::fs::read_to_string(installation.data().join("admin.password")).unwrap();
+        let password = installation.admin_password();
         let mut caller = Caller::client(installation, "admin", &[]);
         let mut candidates = supernodes.iter().cycle();
         let reply = until("a login at the leader", || {
             let address = candidates.next().unwrap();
             block_on(async {
                 let mut names = NamesClient::new(caller.channel(address, &Role::Supernode));
-                names.login(login("admin", password.trim())).await
+                names.login(login("admin", &password)).await
             })
         });
         caller.token = reply.into_inner().token;

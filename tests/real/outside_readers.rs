@@ -29,7 +29,7 @@ fn upload(installation: &Installation, seed: u64) -> (String, String) {
 
 #[test]
 fn reader_is_refused_beside_a_server_and_harmless_after_a_crash() {
-    let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
+    let mut installation = Installation::start(Shape::SMALLEST);
     let mut files = vec![upload(&installation, 1)];
     until("the search index", || databases(&installation).iter().any(|it| it.ends_with("search.db")).then_some(()));
     files.push(upload(&installation, 2));

@@ -23,7 +23,7 @@ fn segment_bytes(directory: &Path) -> u64 {
 #[test]
 fn short_streams_fit_the_reported_room_and_leave_nothing_allocated() {
     let settings = [("DBFS__CHUNKSERVER__STORE__RESERVE_BYTES", "16MiB")];
-    let mut installation = Installation::start_with(Shape { supernodes: 3, clusters: 1, nodes: 3 }, &settings);
+    let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &settings);
     for node in ["alpha-1", "alpha-2", "alpha-3"] {
         set_capacity(&mut installation, node, "112MiB");
         installation.wait_until_healthy();

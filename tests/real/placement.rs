@@ -70,13 +70,7 @@ pub(crate) fn set_capacity(installation: &mut Installation, node: &str, limit: &
 
 /// Restarts the nodes of a cluster with this disk capacity, and waits until the supernodes show it.
 fn limit_capacity(installation: &mut Installation, cluster: &str, limit: &str) {
-    let names: Vec<String> = installation
-        .processes
-        .iter()
-        .filter(|process| process.cluster == cluster)
-        .map(|process| process.name.clone())
-        .collect();
-    for name in names {
+    for name in installation.names(cluster) {
         set_capacity(installation, &name, limit);
     }
     let small = limit == "300MiB";

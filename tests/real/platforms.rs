@@ -42,7 +42,7 @@ fn on_old_kernel(command: &mut Command) -> &mut Command {
 fn installation_starts_and_stops_without_new_system_calls() {
     let program = static_program().unwrap_or_else(dbfs_binary);
     let mut installation = Installation::nothing_yet(&[]);
-    let mut up = installation.up(&program, Shape { supernodes: 1, clusters: 1, nodes: 1 });
+    let mut up = installation.up(&program, Shape::SMALLEST);
     installation.launch(on_old_kernel(&mut up));
 
     let mut down = installation.caller().with_program(&program).command();

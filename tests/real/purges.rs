@@ -71,8 +71,7 @@ fn streams_holes_and_a_silent_node_purge_nothing_while_there_is_room() {
     await_reports(&installation);
     assert!(is_precious_kept(&installation), "holes have purged the trash");
 
-    let leader = installation.leader_of("alpha");
-    let pid = installation.process(if leader == "alpha-1" { "alpha-2" } else { "alpha-1" }).pid.unwrap();
+    let pid = installation.find(&installation.follower_of("alpha")).pid.unwrap();
     signal(pid, "STOP");
     let room_of = |status: serde_json::Value| status["space"]["room_bytes"].as_u64();
     until("the room to shrink", || installation.status().and_then(room_of).filter(|room| *room < 100 * MIB));

@@ -58,17 +58,13 @@ impl HostileClient {
         let mut add = installation.command();
         add.env("DBFS_NEW_PASSWORD", PASSWORD).args(["user", "add", "--quota", "4MiB", "mallory"]);
         assert!(add.output().unwrap().status.success());
-        let leader = installation.leader_of("alpha");
-        let control = |name: &str| {
-            let process = installation.processes.iter().find(|process| process.name == name);
-            process.unwrap().control.clone()
-        };
+        let leader = installation.find(&installation.leader_of("alpha"));
         let mut user = Caller::client(installation, "mallory", &[]);
         let supernode = &installation.processes[0].control;
         let mut names = NamesClient::new(user.channel(supernode, &Role::Supernode));
         let time = names.hello(hello()).await.unwrap().into_inner().names_time_millis;
         user.token = names.login(login("mallory", PASSWORD)).await.unwrap().into_inner().token;
-        let files = user.channel(&control(&leader), &Role::Chunkserver("alpha".to_owned()));
+        let files = user.channel(&leader.control, &Role::Chunkserver("alpha".to_owned()));
         let content = (0..QUOTA).map(|at| (at % 251) as u8).collect();
         Self { files: FilesClient::new(files), user, names, time, content }
     }

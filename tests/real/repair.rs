@@ -86,11 +86,10 @@ fn chunks_of_a_dead_node_are_repaired_and_surplus_is_dropped_on_its_return() {
     }
     installation.run(["upload", source.to_str().unwrap(), "/admin/large"]).ok();
     installation.run(["upload", "-r", small.to_str().unwrap(), "/admin/small"]).ok();
-    let leader = installation.leader_of("alpha");
-    let victim = ["alpha-1", "alpha-2", "alpha-3"].into_iter().find(|name| *name != leader).unwrap();
+    let victim = &installation.follower_of("alpha");
     installation.process(victim).kill();
     until("every chunk to be fully replicated", || {
-        let victim = nodes(&installation)?.into_iter().find(|node| node["name"] == victim)?;
+        let victim = nodes(&installation)?.into_iter().find(|node| node["name"] == *victim)?;
         let cluster = installation.status()?["clusters"][0].clone();
         (victim["state"] == "dead" && cluster["under_replicated_chunks"] == 0).then_some(())
     });

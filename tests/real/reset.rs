@@ -106,8 +106,7 @@ fn a_node_that_has_lost_its_key_needs_an_administrator() {
     let digest = write_generated(&source, 1 << 20, 1);
     installation.run(["upload", source.to_str().unwrap(), "/admin/0"]).ok();
     installation.wait_until_healthy();
-    let leader = installation.leader_of("alpha");
-    let victim = ["alpha-1", "alpha-2", "alpha-3"].into_iter().find(|name| *name != leader).unwrap();
+    let victim = &installation.follower_of("alpha");
     let before = wait_for_copy_count(&installation, 2, victim);
     installation.process(victim).kill();
     lose_metadata(&installation, victim);

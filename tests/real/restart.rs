@@ -98,13 +98,12 @@ fn a_rolling_restart_fails_no_command() {
     let mut installation = Installation::start(Shape::ONE_CLUSTER);
     let (caller, is_over) = (installation.caller(), AtomicBool::new(false));
     let scratch = installation.scratch().to_owned();
-    let names: Vec<String> = installation.processes.iter().map(|process| process.name.clone()).collect();
+    let names = installation.names("");
     let rounds = std::thread::scope(|scope| {
         let load = scope.spawn(|| run_load(&caller, &scratch, &is_over));
         let ending = StopOnDrop(&is_over);
         for name in names {
-            signal(installation.process(&name).pid.unwrap(), "TERM");
-            until(&format!("{name} to end"), || installation.process(&name).has_exited().then_some(()));
+            installation.terminate(&name);
             installation.restart(&name, &[]);
             installation.wait_until_healthy();
         }
@@ -149,7 +148,7 @@ fn leading_number(text: &str) -> u16 {
 
 /// The restart orders: supernodes first, chunkservers first, reversed, or odd positions before even ones.
 fn start_in_order(installation: &mut Installation, round: u64) {
-    let mut names: Vec<String> = installation.processes.iter().map(|process| process.name.clone()).collect();
+    let mut names = installation.names("");
     match round {
         0 => {}
         1 => names.rotate_left(3),
@@ -189,13 +188,9 @@ fn a_hangup_reloads_certificates(installation: &Installation) {
     for process in &installation.processes {
         signal(process.pid.unwrap(), "HUP");
     }
-    until("every process to reload its certificates", || {
-        let done = |process: &Process| {
-            let log = std::fs::read_to_string(&process.log).unwrap_or_default();
-            log.contains("identity reloaded")
-        };
-        installation.processes.iter().all(done).then_some(())
-    });
+    for name in installation.names("") {
+        until("the certificates to be reloaded", || installation.log_of(&name).contains("identity reloaded"));
+    }
     assert!(installation.processes.iter().all(Process::is_running));
 }
 

@@ -23,7 +23,7 @@ fn is_refused<T>(answer: Result<T, Status>, cause: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn certificates_end_with_their_machine() {
-    let installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
+    let installation = Installation::start(Shape::SMALLEST);
     let ca = installation.data().join("ca");
     until("the CA's upload", || installation.try_run(["cert", "upload", "--ca-dir", ca.to_str().unwrap()]));
     let client = connect(&installation).await;

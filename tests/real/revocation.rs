@@ -248,7 +248,7 @@ async fn a_login_that_has_ended_is_refused_everywhere() {
     assert!(good.iter().all(|(_, outcome)| *outcome != Err(Kind::Denied)), "{good:#?}");
 
     // A full outage may set cluster time back. It therefore ends all tickets, but no login.
-    let names = installation.processes.iter().map(|process| process.name.clone()).collect();
+    let names = installation.names("");
     installation.kill_all();
     restart_and_expect_refusals(&mut installation, names, ended).await;
     eventually("only the login to be accepted", async || {

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
-use dbfs_tests::{Installation, Shape, dbfs_binary, digest_of, signal, until, write_generated};
+use dbfs_tests::{Installation, Shape, dbfs_binary, digest_of, until, write_generated};
 
 use crate::kv::redis::writer::keep_writing;
 use crate::kv::setup::{create_key, create_store, resp_addresses};
@@ -29,7 +29,7 @@ fn rolling_upgrade_succeeds_under_load() {
     let admin = Actor::admin(&installation);
     let old_ann = admin.with_program(&previous).add_user(&installation, "ann");
     let ann = [old_ann.with_program(&dbfs_binary()), old_ann];
-    let names: Vec<String> = installation.processes.iter().map(|process| process.name.clone()).collect();
+    let names = installation.names("");
     let known = names.iter().map(|name| installation.metric(name, LEVEL_KNOWN)).fold(1.0, f64::max);
     create_store(&installation, "data", 1, 3);
     let (addresses, key) = (resp_addresses(&installation, "data", 3), create_key(&installation, "data"));
@@ -75,7 +75,7 @@ pub(crate) fn previous_release() -> PathBuf {
 
 /// Restarts the process `name` with this build.
 pub(crate) fn upgrade(installation: &mut Installation, name: &str) {
-    terminate(installation, name);
+    installation.terminate(name);
     installation.restart(name, &[]);
     installation.wait_until_healthy();
 }
@@ -101,19 +101,12 @@ fn upload_with_previous_release(installation: &Installation, previous: &Path) ->
     [0, 100, 70_000, 5 << 20].map(keep).into()
 }
 
-/// Stops the process `name` with SIGTERM and waits for it to exit.
-fn terminate(installation: &mut Installation, name: &str) {
-    signal(installation.process(name).pid.unwrap(), "TERM");
-    until(&format!("{name} to end"), || installation.process(name).has_exited().then_some(()));
-}
-
 /// Downgrades the process `name` to `previous`, which supports feature level `known`. The process must work if the
 /// group is still at that level, and must otherwise exit with an upgrade hint.
 fn check_downgrade(installation: &mut Installation, name: &str, previous: &Path, known: f64) {
     let level = installation.metric(name, LEVEL);
-    terminate(installation, name);
-    let log = installation.process(name).log.clone();
-    let before = std::fs::read_to_string(&log).unwrap().len();
+    installation.terminate(name);
+    let before = installation.log_of(name).len();
     previous.clone_into(&mut installation.process(name).program);
     installation.restart(name, &[]);
     if level <= known {
@@ -121,7 +114,7 @@ fn check_downgrade(installation: &mut Installation, name: &str, previous: &Path,
         return;
     }
     until(&format!("{name} to refuse newer data"), || installation.process(name).has_exited().then_some(()));
-    let said = std::fs::read_to_string(&log).unwrap().split_off(before);
+    let said = installation.log_of(name).split_off(before);
     assert!(said.contains("upgrade this member"), "{said}");
     installation.process(name).program = dbfs_binary();
     installation.restart(name, &[]);

@@ -7,10 +7,7 @@ use crate::sharing::actor::Actor;
 
 #[test]
 fn files_are_filtered_and_summed_across_pages() {
-    let installation = Installation::start_with(
-        Shape { supernodes: 1, clusters: 1, nodes: 1 },
-        &[("DBFS__SUPERNODE__LIMITS__PAGE_ENTRIES_MAX", "2")],
-    );
+    let installation = Installation::start_with(Shape::SMALLEST, &[("DBFS__SUPERNODE__LIMITS__PAGE_ENTRIES_MAX", "2")]);
     let admin = Actor::admin(&installation);
     // `a-b` and `a.txt` sort between `a` and the content of `a`.
     for (path, bytes, flags) in [

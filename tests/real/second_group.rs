@@ -15,8 +15,7 @@ fn a_cluster_refuses_a_second_names_group_and_keeps_working() {
     let logged = |text: &str| std::fs::read_to_string(&log).unwrap().contains(text).then_some(());
     until("the cluster to be bound to the names group", || logged("now belongs to this names group"));
 
-    installation.process("supernode-1").kill();
-    std::fs::remove_dir_all(installation.data().join("supernode-1/data")).unwrap();
+    installation.wipe("supernode-1");
     let alone = [("DBFS__SUPERNODE__JOIN", "[]"), ("DBFS__SUPERNODE__FOUND", "true"), ("DBFS__SUPERNODE__VOTERS", "1")];
     installation.restart("supernode-1", &alone);
     // After a restart, the node knows only its configured addresses and its committed state.

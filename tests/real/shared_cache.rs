@@ -15,7 +15,7 @@ use tokio::io::AsyncReadExt;
 
 use crate::clients::connect_with;
 
-const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
+const SHAPE: Shape = Shape::SMALLEST;
 const FILES: usize = 8;
 /// A Lua script that gives every cache entry the value of another entry of the same length.
 const LIE: &str = "local keys = redis.call('KEYS', '*') local last = redis.call('GET', keys[#keys]) \

@@ -8,8 +8,6 @@ use dbfs_tests::{Installation, Shape, dbfs_binary, interruptible, reserve, signa
 
 use crate::terminal::check_top_restores_terminal;
 
-const TINY: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
-
 /// A running command with its unread output.
 struct Running {
     child: Child,
@@ -61,7 +59,7 @@ fn has_process_using(path: &Path) -> bool {
 
 #[test]
 fn foreground_installation_stops_on_signals() {
-    let mut installation = Installation::start(TINY);
+    let mut installation = Installation::start(Shape::SMALLEST);
     installation.kill_all();
     let data = installation.data();
     let mut up = installation.command();

@@ -40,8 +40,7 @@ async fn store_at(installation: &Installation, client: &Client, node: &str, seed
 async fn small_read_needs_a_manifest_only_if_the_hinted_replica_fails() {
     let mut installation = Installation::start_with(Shape { supernodes: 1, clusters: 1, nodes: 3 }, SMALL_SEGMENTS);
     installation.run(["heal", "pause"]).ok();
-    let leader = installation.leader_of("alpha");
-    let node = NODES.into_iter().find(|node| *node != leader).unwrap();
+    let node = &installation.follower_of("alpha");
     // A client ignores hints after a failure, so each fault gets its own.
     let clients = [connect(&installation).await, connect(&installation).await, connect(&installation).await];
     let mut seed = 0;

@@ -47,7 +47,7 @@ fn upload_during_a_pause(installation: &mut Installation, node: &str, source: &s
 
 #[test]
 fn overwrites_never_fill_small_disks_and_the_reported_room_fits() {
-    let mut installation = Installation::start_with(Shape { supernodes: 3, clusters: 1, nodes: 3 }, &QUICK_RECLAIM);
+    let mut installation = Installation::start_with(Shape::ONE_CLUSTER, &QUICK_RECLAIM);
     set_capacity(&mut installation, "alpha-2", "112MiB");
     installation.wait_until_healthy();
     // With one disk full from the start, placement has no choice, and the figures do not depend on chance.

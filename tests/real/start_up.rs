@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use dbfs_tests::{Installation, Ran, Shape, dbfs_binary, signal, until};
+use dbfs_tests::{Installation, Ran, Shape, dbfs_binary};
+use walkdir::WalkDir;
 
 /// Starts a role with `config` in the foreground and waits until it fails.
 fn start(role: &str, config: &Path) -> Ran {
@@ -20,29 +21,17 @@ fn assert_one_clear_error(ran: &Ran, mentions: &str) {
 }
 
 /// All files below `directory`, with their lengths.
-fn listing(directory: &Path) -> BTreeMap<String, u64> {
-    let mut all = BTreeMap::new();
-    let mut open = vec![directory.to_owned()];
-    while let Some(next) = open.pop() {
-        for entry in std::fs::read_dir(next).unwrap().flatten() {
-            let metadata = entry.metadata().unwrap();
-            if metadata.is_dir() {
-                open.push(entry.path());
-            } else {
-                all.insert(entry.path().display().to_string(), metadata.len());
-            }
-        }
-    }
-    all
+fn listing(directory: &Path) -> BTreeMap<PathBuf, u64> {
+    let files = WalkDir::new(directory).into_iter().map(Result::unwrap).filter(|entry| !entry.file_type().is_dir());
+    files.map(|file| (file.path().to_owned(), file.metadata().unwrap().len())).collect()
 }
 
 #[test]
 fn start_with_damaged_metadata_hints_at_the_remedy() {
-    let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
+    let mut installation = Installation::start(Shape::SMALLEST);
     for (role, name, group) in [("chunkserver", "alpha-1", "data/group"), ("supernode", "supernode-1", "data")] {
         // A clean shutdown leaves no pages in the write-ahead log.
-        signal(installation.process(name).pid.unwrap(), "TERM");
-        until("the server to exit", || installation.process(name).has_exited());
+        installation.terminate(name);
         let home = installation.data().join(name);
         let group = home.join(group);
         let assert_hint = |remedy: &str| {
@@ -108,8 +97,8 @@ fn failed_start_reports_its_reason_and_changes_nothing() {
     assert_one_clear_error(&start("chunkserver", &other), "alpha-1/data");
 
     // The port is taken by the supernode.
-    let taken = supernode_address(&installation);
-    let own = address_of(&installation, "alpha-1");
+    let taken = installation.find("supernode-1").control.clone();
+    let own = installation.find("alpha-1").control.clone();
     let port = broken(&alpha, &|text| text.replace(&own, &taken));
     assert_one_clear_error(&start("chunkserver", &port), &taken);
 
@@ -129,36 +118,13 @@ fn failed_start_reports_its_reason_and_changes_nothing() {
 }
 
 /// The configuration of the process `name`, with other, free ports.
-fn on_other_ports(installation: &Installation, name: &str, mut text: String) -> String {
-    let row = row_of(installation, name);
-    for address in ["control", "data", "metrics"] {
-        if let Some(address) = row[address].as_str().filter(|address| !address.is_empty()) {
-            // This also replaces addresses in lists of peers. The process fails before it would use them.
-            text = text.replace(address, "127.0.0.1:0");
-        }
+pub(crate) fn on_other_ports(installation: &Installation, name: &str, mut text: String) -> String {
+    let process = installation.find(name);
+    // This also replaces addresses in lists of peers. The process fails before it would use them.
+    for address in [&process.control, &process.data, &process.metrics].into_iter().filter(|it| !it.is_empty()) {
+        text = text.replace(address.as_str(), "127.0.0.1:0");
     }
     text
-}
-
-fn plan(installation: &Installation) -> serde_json::Value {
-    let text = std::fs::read_to_string(installation.data().join("installation.json")).unwrap();
-    serde_json::from_str(&text).unwrap()
-}
-
-fn supernode_address(installation: &Installation) -> String {
-    plan(installation)["supernodes"][0]["control"].as_str().unwrap().to_owned()
-}
-
-fn row_of(installation: &Installation, name: &str) -> serde_json::Value {
-    let plan = plan(installation);
-    let rows = |value: &serde_json::Value| value.as_array().cloned().unwrap_or_default();
-    let nodes = rows(&plan["clusters"]).into_iter().flat_map(|cluster| rows(&cluster["nodes"]));
-    let mut found = rows(&plan["supernodes"]).into_iter().chain(nodes).filter(|row| row["name"] == name);
-    found.next().unwrap()
-}
-
-fn address_of(installation: &Installation, name: &str) -> String {
-    row_of(installation, name)["control"].as_str().unwrap().to_owned()
 }
 
 #[test]

@@ -108,7 +108,7 @@ fn admin_transfers_leadership_and_replaces_a_supernode() {
     });
     installation.restart(&victim, &[]);
     until("the retired process to exit", || installation.process(&victim).has_exited().then_some(()));
-    let log = std::fs::read_to_string(&installation.process(&victim).log).unwrap();
+    let log = installation.log_of(&victim);
     assert!(log.contains("was retired from the group permanently"), "{log}");
     installation.wait_until_healthy();
 }

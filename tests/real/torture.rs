@@ -31,7 +31,7 @@ use dbfs_tests::{
 
 use crate::faults::retire_dead_nodes;
 use crate::mount::Mode;
-use crate::replication::{kill_cluster, wait_for_copies};
+use crate::replication::wait_for_copies;
 use crate::restart::StopOnDrop;
 use crate::settings::{SHORT_TRUST, SMALL_CHUNKS};
 use crate::workloads::Workload;
@@ -172,7 +172,7 @@ pub(super) fn run(faults: Scope) {
     clients.iter_mut().for_each(LoadClient::read_all);
     if faults == Scope::Clusters {
         wait_for_copies(&torture.installation);
-        kill_cluster(&mut torture.installation, "alpha");
+        torture.installation.kill("alpha");
         clients.iter_mut().for_each(LoadClient::read_all);
         torture.installation.start_missing();
     }
@@ -294,7 +294,7 @@ impl Torture {
                 sleep_for(lasting);
             }
             Fault::KillCluster(cluster) => {
-                kill_cluster(&mut self.installation, cluster);
+                self.installation.kill(cluster);
                 sleep_for(lasting);
             }
             Fault::Partition(one, other) => self.partition(one, other, lasting),
@@ -305,10 +305,7 @@ impl Torture {
     }
 
     fn partition(&mut self, one: &str, other: &str, lasting: Duration) {
-        let [ones, others] = [one, other].map(|prefix| {
-            let names = self.installation.processes.iter().map(|process| process.name.clone());
-            names.filter(|name| name.starts_with(prefix)).collect::<Vec<_>>()
-        });
+        let [ones, others] = [one, other].map(|prefix| self.installation.names(prefix));
         let pairs =
             ones.iter().flat_map(|one| others.iter().map(move |other| (Some(one.as_str()), Some(other.as_str()))));
         let links: Vec<_> = pairs.flat_map(|(one, other)| [(one, other), (other, one)]).collect();
@@ -366,8 +363,7 @@ impl Torture {
         if self.installation.status().is_none_or(|status| status["health"] != "healthy") {
             return;
         }
-        self.installation.process(BAD_NODE).kill();
-        std::fs::remove_dir_all(self.installation.data().join(BAD_NODE).join("data")).unwrap();
+        self.installation.wipe(BAD_NODE);
     }
 
     fn replace_machine_and_kill_leader(&mut self) {

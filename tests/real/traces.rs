@@ -29,8 +29,7 @@ fn transfer(installation: &Installation) {
 #[cfg(not(feature = "otlp"))]
 fn wait_until_logged(installation: &Installation, steps: &[&str]) {
     until("each step to be logged with the id", || {
-        let logs = installation.processes.iter().map(|process| std::fs::read_to_string(&process.log).unwrap());
-        let logs: String = logs.collect();
+        let logs = installation.logs();
         let lines: Vec<&str> = logs.lines().filter(|line| line.contains(TRACE)).collect();
         steps.iter().all(|step| lines.iter().any(|line| line.contains(step))).then_some(())
     });

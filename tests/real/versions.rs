@@ -13,10 +13,8 @@ use crate::sharing::actor::Actor;
 
 #[test]
 fn buckets_keep_version_history() {
-    let installation = Installation::start_with(
-        Shape { supernodes: 1, clusters: 1, nodes: 1 },
-        &[("DBFS__SUPERNODE__TIMINGS__LIFECYCLE_PERIOD", "200ms")],
-    );
+    let installation =
+        Installation::start_with(Shape::SMALLEST, &[("DBFS__SUPERNODE__TIMINGS__LIFECYCLE_PERIOD", "200ms")]);
     let admin = Actor::admin(&installation);
     let [ada, bob] = ["ada", "bob"].map(|name| admin.add_user(&installation, name));
     for word in ["one", "two", "three"] {

@@ -32,8 +32,7 @@ fn join(installation: &Installation, group: &str, name: &str, host: &str) -> For
 
 /// Replaces the profile of `dbfs up`, which knows only the first supernodes.
 fn log_in(installation: &Installation) {
-    let password = std::fs::read_to_string(installation.data().join("admin.password")).unwrap();
-    Ran::of(installation.command().arg("login").env("DBFS_PASSWORD", password.trim())).ok();
+    Ran::of(installation.command().arg("login").env("DBFS_PASSWORD", installation.admin_password())).ok();
 }
 
 fn wait_for_live_nodes(installation: &Installation, count: usize) {

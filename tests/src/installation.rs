@@ -16,7 +16,7 @@ use crate::binary::dbfs_binary;
 use crate::budget::{Reservation, reserve};
 use crate::cleanup::Cleanup;
 use crate::ports::own_ports;
-use crate::process::{Process, Role};
+use crate::process::{Process, Role, signal};
 use crate::tier::count_installation;
 use crate::wait::{transient, until};
 
@@ -42,6 +42,8 @@ impl Shape {
     pub const FULL: Shape = Shape { supernodes: 3, clusters: 2, nodes: 3 };
     /// Three supernodes and one cluster of three nodes.
     pub const ONE_CLUSTER: Shape = Shape { supernodes: 3, clusters: 1, nodes: 3 };
+    /// One supernode and one node.
+    pub const SMALLEST: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
 
     /// The total number of server processes.
     pub const fn processes(self) -> u32 {
@@ -328,6 +330,11 @@ impl Installation {
         self.directory.path().join(DATA)
     }
 
+    /// The password of the user `admin`.
+    pub fn admin_password(&self) -> String {
+        std::fs::read_to_string(self.data().join("admin.password")).expect("the password exists").trim().to_owned()
+    }
+
     /// A directory for files of the test itself.
     pub fn scratch(&self) -> &Path {
         self.directory.path()
@@ -380,6 +387,34 @@ impl Installation {
         self.processes.iter_mut().find(|process| process.name == name).expect("the process exists")
     }
 
+    /// Like [`Installation::process`], for reading.
+    pub fn find(&self, name: &str) -> &Process {
+        self.processes.iter().find(|process| process.name == name).expect("the process exists")
+    }
+
+    /// The names of the processes that begin with `prefix`, such as `supernode` or the name of a cluster.
+    pub fn names(&self, prefix: &str) -> Vec<String> {
+        self.processes.iter().map(|process| process.name.clone()).filter(|name| name.starts_with(prefix)).collect()
+    }
+
+    /// Kills the processes whose names begin with `prefix`.
+    pub fn kill(&mut self, prefix: &str) {
+        self.names(prefix).iter().for_each(|name| self.process(name).kill());
+    }
+
+    /// Kills the process `name`, and deletes its data directory.
+    pub fn wipe(&mut self, name: &str) {
+        self.process(name).kill();
+        std::fs::remove_dir_all(self.data().join(name).join("data")).expect("the data directory can be deleted");
+    }
+
+    /// Stops the process `name` with SIGTERM, and waits for it to exit.
+    pub fn terminate(&mut self, name: &str) {
+        let process = self.process(name);
+        signal(process.pid.expect("the process is running"), "TERM");
+        until(&format!("{name} to exit"), || process.has_exited());
+    }
+
     /// Kills every process with SIGKILL.
     pub fn kill_all(&mut self) {
         self.processes.iter_mut().for_each(Process::kill);
@@ -409,6 +444,23 @@ impl Installation {
             };
             leader.as_str().map(str::to_owned)
         })
+    }
+
+    /// Waits for a leader of `group`, and returns the name of the first other member.
+    pub fn follower_of(&self, group: &str) -> String {
+        let leader = self.leader_of(group);
+        let members = self.names(if group == "names" { "supernode" } else { group });
+        members.into_iter().find(|name| *name != leader).expect("the group has a follower")
+    }
+
+    /// The log of the process `name`.
+    pub fn log_of(&self, name: &str) -> String {
+        String::from_utf8_lossy(&std::fs::read(&self.find(name).log).expect("the log exists")).into_owned()
+    }
+
+    /// The logs of all processes.
+    pub fn logs(&self) -> String {
+        self.processes.iter().map(|process| self.log_of(&process.name)).collect()
     }
 
     /// Restarts the process `name`, with `more` added to its environment.
@@ -459,8 +511,7 @@ impl Installation {
     /// # Panics
     /// The endpoint does not answer.
     pub fn metrics(&self, name: &str) -> String {
-        let process = self.processes.iter().find(|process| process.name == name).expect("the process exists");
-        let answer = until("the metrics endpoint", || http_get(&process.metrics, "/metrics"));
+        let answer = until("the metrics endpoint", || http_get(&self.find(name).metrics, "/metrics"));
         answer.split_once("\r\n\r\n").map(|(_, body)| body.to_owned()).unwrap_or_default()
     }
 
@@ -486,13 +537,18 @@ impl Installation {
             .sum()
     }
 
+    /// The sum of a metric over the running nodes of all clusters.
+    pub fn metric_sum(&self, metric: &str) -> f64 {
+        let nodes = self.processes.iter().filter(|it| it.role == Role::Chunkserver && it.is_running());
+        nodes.map(|node| self.metric(&node.name, metric)).sum()
+    }
+
     /// Returns the HTTP status with which the process `name` answers a probe of `path`.
     ///
     /// # Panics
     /// The process does not answer.
     pub fn probe(&self, name: &str, path: &str) -> u16 {
-        let process = self.processes.iter().find(|process| process.name == name).expect("the process exists");
-        let text = http_get(&process.metrics, path).expect("the process answers");
+        let text = http_get(&self.find(name).metrics, path).expect("the process answers");
         let code = text.split(' ').nth(1).and_then(|code| code.parse().ok());
         code.expect("an HTTP status")
     }

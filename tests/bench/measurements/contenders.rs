@@ -54,7 +54,7 @@ impl Contender {
     /// The shape of an installation of DBFS.
     pub(crate) fn shape(&self) -> Shape {
         match self.system {
-            System::DbfsSingle => Shape { supernodes: 1, clusters: 1, nodes: 1 },
+            System::DbfsSingle => Shape::SMALLEST,
             _ => Shape::ONE_CLUSTER,
         }
     }

@@ -56,10 +56,9 @@ impl Reader {
         let source = installation.scratch().join("small");
         write_generated(&source, FILE_BYTES as u64, 3);
         installation.run(["upload", source.to_str().unwrap(), "/admin/small"]).ok();
-        let password = std::fs::read_to_string(installation.data().join("admin.password")).unwrap();
         let mut caller = Caller::client(installation, "a reader", &[]);
         let mut names = NamesClient::new(caller.channel(&known.control[0], &Role::Supernode));
-        caller.token = names.login(login("admin", password.trim())).await.unwrap().into_inner().token;
+        caller.token = names.login(login("admin", &installation.admin_password())).await.unwrap().into_inner().token;
         Self { known: Arc::clone(known), caller }
     }
 

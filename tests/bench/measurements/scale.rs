@@ -13,8 +13,6 @@ use crate::clients::connect;
 use crate::servers::resident_bytes;
 use crate::timing::{fill, latency, store};
 
-const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
-
 /// Kills a process, runs `meanwhile`, restarts the process, and prints the time until it is ready.
 fn restart(installation: &mut Installation, name: &str, meanwhile: impl FnOnce()) {
     installation.process(name).kill();
@@ -33,7 +31,7 @@ fn print_memory(installation: &mut Installation, name: &str) {
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 1)]
 pub(crate) async fn measure_million_chunks() {
-    let mut installation = Installation::start(SHAPE);
+    let mut installation = Installation::start(Shape::SMALLEST);
     let client = &connect(&installation).await;
     let path = |number: usize| format!("/admin/{}/{number}", number / 1000).parse().unwrap();
     fill(1_000_000, async |number| store(client, &path(number), 1024).await).await;
@@ -66,7 +64,7 @@ COMMIT;
 
 /// Starts an installation with the files of [`GENERATE`], and waits for its search index.
 pub(crate) async fn start_with_names(names: &str) -> Installation {
-    let (mut installation, clock) = (Installation::start(SHAPE), Clock::real());
+    let (mut installation, clock) = (Installation::start(Shape::SMALLEST), Clock::real());
     let name = &installation.processes[0].name.clone();
     let has_index = |it: &Installation| (it.metric(name, "dbfs_search_index_ready") > 0.0).then_some(());
     until("the index", || has_index(&installation));

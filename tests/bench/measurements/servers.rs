@@ -19,8 +19,7 @@ pub(crate) async fn measure_repair_time() {
     let mut installation = Installation::start_with(shape, &soon);
     let (clock, source) = (Clock::real(), installation.scratch().join("source"));
     write_generated(&source, GIB / 4, 1);
-    let leader = installation.leader_of("alpha");
-    let victim = ["alpha-1", "alpha-2", "alpha-3", "alpha-4"].into_iter().find(|name| *name != leader).unwrap();
+    let victim = &installation.follower_of("alpha");
     let (begun, mut uploaded, mut held) = (clock.now(), 0, 0);
     while held < GIB {
         let path = format!("/admin/{uploaded}");
@@ -29,7 +28,7 @@ pub(crate) async fn measure_repair_time() {
         let chunks = placement["chunks"].as_array().unwrap();
         let chunk_bytes = GIB / 4 / chunks.len() as u64;
         let copies = chunks.iter().flat_map(|chunk| chunk["copies"].as_array().unwrap());
-        held += copies.filter(|copy| copy["name"] == victim).count() as u64 * chunk_bytes;
+        held += copies.filter(|copy| copy["name"] == *victim).count() as u64 * chunk_bytes;
         uploaded += GIB / 4;
     }
     let rate = 2.0 * uploaded as f64 / clock.now().since(begun).as_secs_f64();
@@ -66,8 +65,7 @@ pub(crate) async fn measure_small_record_repair() {
     let (client, clock) = (connect(&installation).await, Clock::real());
     fill(FILES, async |number| store(&client, &format!("/admin/{number}").parse().unwrap(), 20 << 10).await).await;
     installation.run(["heal", "pause"]).ok();
-    let leader = installation.leader_of("alpha");
-    let victim = ["alpha-1", "alpha-2"].into_iter().find(|name| *name != leader).unwrap();
+    let victim = &installation.follower_of("alpha");
     installation.process(victim).kill();
     let lacking = || installation.status().unwrap()["clusters"][0]["under_replicated_chunks"].as_u64().unwrap();
     let lost = until("the loss", || Some(lacking()).filter(|chunks| *chunks > 0));

@@ -46,8 +46,7 @@ pub(crate) async fn measure_stalls() {
     measure("read, all nodes well", async |number| read(&first, number).await).await;
     for (name, what) in [("STOP", "hangs"), ("KILL", "dies")] {
         for is_read in [true, false] {
-            let leader = installation.leader_of("alpha");
-            let victim = ["alpha-1", "alpha-2", "alpha-3"].into_iter().find(|name| *name != leader).unwrap();
+            let victim = &installation.follower_of("alpha");
             // Warm-up: opens the client's connections to the nodes.
             let client = connect(&installation).await;
             for number in 0..8 {
@@ -96,8 +95,7 @@ pub(crate) async fn background_work_cost(run: &Run, work: &str) {
     }
     let repair = async || client.status().await.unwrap().clusters.remove(0).repair;
     if work == "heal" {
-        let leader = installation.leader_of("alpha");
-        let victim = ["alpha-1", "alpha-2", "alpha-3"].into_iter().find(|name| *name != leader).unwrap();
+        let victim = &installation.follower_of("alpha");
         installation.process(victim).kill();
         while repair().await.left.get() == 0 {
             clock.sleep(Duration::from_millis(100)).await;

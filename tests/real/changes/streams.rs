@@ -104,7 +104,7 @@ fn readers_outlast_their_tokens_but_not_their_keys_or_their_gateway() {
         ("DBFS__GATEWAY__SHUTDOWN__DELAY", "0s"),
         ("DBFS__GATEWAY__SHUTDOWN__GRACE", "1h"),
     ];
-    let shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
+    let shape = Shape::SMALLEST;
     let mut installation = Installation::start_with_gateways(shape, 1, &[SMALL_SEGMENTS, &settings].concat());
     let run = |line: &str| installation.run(line.split(' ')).ok();
     run("bucket set admin --changes on");
@@ -120,8 +120,8 @@ fn readers_outlast_their_tokens_but_not_their_keys_or_their_gateway() {
     until("a free slot", || open(&keys[0]));
 
     // This token is newer than those of the readers.
-    let password = std::fs::read_to_string(installation.data().join("admin.password")).unwrap();
-    let login = web.send("POST", "/api/v1/session", json!({"user": "admin", "password": password.trim()}).to_string());
+    let password = installation.admin_password();
+    let login = web.send("POST", "/api/v1/session", json!({"user": "admin", "password": password}).to_string());
     let bearer = web.with("authorization", format!("Bearer {}", text(&login.expect(200).json(), "token")));
     until("the tokens to expire", || bearer.get("/api/v1/session").status == 401);
     // A poll that began before the expiry may deliver the first change.

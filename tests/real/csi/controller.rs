@@ -34,7 +34,7 @@ fn csi_command(installation: &Installation) -> Command {
     command
         .arg("csi")
         .env("DBFS_USER", "admin")
-        .env("DBFS_PASSWORD", std::fs::read_to_string(installation.data().join("admin.password")).unwrap())
+        .env("DBFS_PASSWORD", installation.admin_password())
         .env("DBFS_CSI_PASSWORD", "the controller's password")
         .env("DBFS_CSI_KEY_SEED", SEED);
     command

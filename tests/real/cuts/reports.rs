@@ -16,7 +16,7 @@ pub(super) fn check(installation: &Installation, cut: Cut) {
         });
     }
     if let Cut::Link(CLIENTS, host, _) | Cut::Link(host, CLIENTS, _) = cut {
-        let node = installation.processes.iter().find(|process| process.name == format!("alpha-{host}")).unwrap();
+        let node = installation.find(&format!("alpha-{host}"));
         let findings = installation.run(["doctor"]).out;
         assert!(findings.contains(&node.data), "{cut:?}: {findings}");
     }

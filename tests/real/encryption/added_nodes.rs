@@ -19,7 +19,7 @@ fn wait_for_problems(installation: &Installation) {
 #[test]
 fn only_added_nodes_with_a_key_receive_data() {
     let mut installation = Installation::nothing_yet(&[]);
-    let mut up = installation.up(&dbfs_binary(), Shape { supernodes: 1, clusters: 1, nodes: 1 });
+    let mut up = installation.up(&dbfs_binary(), Shape::SMALLEST);
     installation.launch(up.arg("--encrypt"));
     let (data, node) = (installation.data(), installation.scratch().join("keyless"));
     let (ca, start) = (data.join("ca"), ["up", "--detach", "--data", text(&data)]);
@@ -32,7 +32,7 @@ fn only_added_nodes_with_a_key_receive_data() {
     // A login from elsewhere does not know the key file.
     let mut elsewhere = installation.command();
     elsewhere.env("XDG_CONFIG_HOME", installation.scratch().join("elsewhere")).env("DBFS_USER", "admin");
-    elsewhere.env("DBFS_PASSWORD", std::fs::read_to_string(data.join("admin.password")).unwrap().trim());
+    elsewhere.env("DBFS_PASSWORD", installation.admin_password());
     elsewhere.env("DBFS_ENDPOINTS", &installation.processes[0].control).env("DBFS_CA", ca.join("ca.pem"));
     Ran::of(elsewhere.args(["cluster", "add", "beta", "-n", "--host", "127.0.0.1"])).refuses("--key-file");
 

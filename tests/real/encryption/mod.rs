@@ -71,7 +71,7 @@ fn run_server(installation: &Installation, name: &str, environment: &[(&str, &st
     let mut server = installation.command();
     server.args([role, "--config"]).arg(installation.data().join(name).join("config.yaml"));
     let mut child = server.envs(environment.iter().copied()).spawn().unwrap();
-    let address = &installation.processes.iter().find(|process| process.name == name).unwrap().metrics;
+    let address = &installation.find(name).metrics;
     until("the server to exit", || (child.try_wait().unwrap().is_some() || is_ready(address)).then_some(()));
     child.kill().unwrap();
     Ran::from(child.wait_with_output().unwrap())
@@ -147,10 +147,9 @@ fn servers_convert_one_at_a_time_and_then_store_no_markers() {
 
 #[test]
 fn new_master_key_gets_a_backup_at_once_and_is_reported_without_one() {
-    let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
+    let mut installation = Installation::start(Shape::SMALLEST);
     let (key, backups) = (create_key(&installation, "key"), installation.scratch().join("backups"));
     let restart = |installation: &mut Installation, directory: &str| {
-        installation.process("supernode-1").kill();
         installation
             .restart("supernode-1", &[(KEY_FILE, text(&key)), ("DBFS__SUPERNODE__BACKUP__DIRECTORY", directory)]);
     };
@@ -181,7 +180,7 @@ fn new_master_key_gets_a_backup_at_once_and_is_reported_without_one() {
 
 #[test]
 fn node_without_room_to_convert_still_starts_without_a_key() {
-    let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
+    let mut installation = Installation::start(Shape::SMALLEST);
     let (key, chunks) = (create_key(&installation, "key"), installation.scratch().join("chunks"));
     std::fs::create_dir(&chunks).unwrap();
     let Some(_disk) = SmallDisk::mount(chunks.clone(), "4m") else { return };

@@ -105,7 +105,7 @@ fn file_on_more_than_m_destroyed_nodes_is_reported_and_written_off() {
     coded.upload(FILE, 70_000);
     coded.convert("2+1");
     let victims = &coded.stripe(FILE)[1..];
-    victims.iter().for_each(|node| coded.destroy(node));
+    victims.iter().for_each(|node| coded.installation.wipe(node));
     wait_for_report(&coded, "offline");
     for node in victims {
         coded.retry(&format!("node decommission --force --yes {node}"));

@@ -7,7 +7,7 @@ use dbfs_tests::{S3Server, Shape, reserve, until};
 
 use super::{ErasureFixture, FILE, LENGTH, shape};
 use crate::encryption::{MARKER, files_with_markers};
-use crate::replication::{kill_cluster, wait_for_copies};
+use crate::replication::wait_for_copies;
 use crate::snapshots::leave_to_snapshots;
 
 #[test]
@@ -120,7 +120,7 @@ fn coded_file_is_read_through_and_copied_to_another_cluster() {
 
     coded.run("bucket set admin --clusters 2").ok();
     wait_for_copies(&coded.installation);
-    kill_cluster(&mut coded.installation, receipt["cluster"].as_str().unwrap());
+    coded.installation.kill(receipt["cluster"].as_str().unwrap());
     coded.wait_until_stored_as("2+1");
     coded.assert_readable();
 }

@@ -33,7 +33,7 @@ fn coded_bucket_needs_less_space_and_survives_two_destroyed_nodes() {
 
     let victims = coded.stripe(FILE);
     let ids = [0, 1].map(|at| coded.retry(&format!("node info --json {}", victims[at])).json()["node"].take());
-    victims[..2].iter().for_each(|node| coded.destroy(node));
+    victims[..2].iter().for_each(|node| coded.installation.wipe(node));
     coded.assert_readable();
 
     coded.installation.start_missing();

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use common::random::Random;
-use dbfs_tests::{Installation, Ran, Role, Shape, until, within};
+use dbfs_tests::{Installation, Ran, Shape, until, within};
 use proto::erasure::Code;
 use serde_json::Value;
 
@@ -169,14 +169,7 @@ impl ErasureFixture {
 
     /// The sum of `metric` over the running nodes.
     fn metric_sum(&self, metric: &str) -> usize {
-        let nodes = self.installation.processes.iter().filter(|it| it.role == Role::Chunkserver && it.is_running());
-        nodes.map(|node| self.installation.metric(&node.name, metric) as usize).sum()
-    }
-
-    /// Kills a node and deletes its data. If it is started again, it joins as a new node.
-    fn destroy(&mut self, node: &str) {
-        self.installation.process(node).kill();
-        std::fs::remove_dir_all(self.installation.data().join(node).join("data")).unwrap();
+        self.installation.metric_sum(metric) as usize
     }
 
     /// Restarts a node with a capacity of `mib` MiB, and waits until that is reported.

@@ -36,7 +36,7 @@ fn drain_moves_fragments_and_is_refused_without_a_spare_node() {
     coded.run(&format!("node drain --wait {}", stripe[0])).ok();
     coded.run(&format!("node drain {}", stripe[1])).refuses("2+1 needs 3 nodes");
 
-    coded.destroy(&stripe[0]);
+    coded.installation.wipe(&stripe[0]);
     coded.wait_until_stored_as("2+1");
     coded.installation.process(&stripe[1]).kill();
     coded.assert_readable();
@@ -51,7 +51,7 @@ fn fragments_whose_only_target_is_full_wait_for_space_and_block_nothing() {
         coded.shrink_disk("alpha-4", 257);
         coded.upload(FILE, 4 << 20);
         coded.convert("2+1");
-        coded.destroy("alpha-1");
+        coded.installation.wipe("alpha-1");
         until("repair to lack a node", || coded.run("heal status").out.contains("need more nodes"));
         match capacity {
             Some(capacity) => set_capacity(&mut coded.installation, "alpha-4", capacity),

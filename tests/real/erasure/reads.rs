@@ -75,14 +75,12 @@ fn check_interfaces(coded: &ErasureFixture) {
 /// Asks for a manifest without fragments, and reads each chunk from the first listed node that runs.
 async fn read_as_old_client(installation: &Installation, range: &Range<usize>) -> anyhow::Result<Vec<u8>> {
     let mut caller = Caller::client(installation, "admin", &[]);
-    let password = std::fs::read_to_string(installation.data().join("admin.password"))?;
     let mut names = NamesClient::new(caller.channel(&installation.processes[0].control, &Role::Supernode));
-    caller.token = names.login(login("admin", password.trim())).await?.into_inner().token;
+    caller.token = names.login(login("admin", &installation.admin_password())).await?.into_inner().token;
     let request = caller.request(ResolveRequest { path: FILE.to_owned(), ..Default::default() });
     let resolved = names.resolve(request).await?.into_inner();
 
-    let process = |name: &str| installation.processes.iter().find(|it| it.name == name).unwrap();
-    let leader = process(&installation.leader_of("alpha"));
+    let leader = installation.find(&installation.leader_of("alpha"));
     let mut files = FilesClient::new(caller.channel(&leader.control, &Role::Chunkserver("alpha".to_owned())));
     let (ticket, version) = (resolved.ticket, resolved.entry.unwrap().version);
     let manifest = files.get_manifest(GetManifestRequest { ticket, version, ..Default::default() }).await?.into_inner();
@@ -96,7 +94,7 @@ async fn read_as_old_client(installation: &Installation, range: &Range<usize>) -
         if wanted.is_empty() {
             continue;
         }
-        let replica = chunk.replicas.iter().find(|replica| process(&replica.node).is_running()).unwrap();
+        let replica = chunk.replicas.iter().find(|replica| installation.find(&replica.node).is_running()).unwrap();
         let target = Target { node: NodeId::new(replica.node_id), address: replica.data.clone() };
         let request = GetRequest {
             grant: replica.grant.to_vec(),

@@ -6,7 +6,7 @@ use dbfs_tests::is_ready;
 use super::*;
 use crate::fail_points::restart_all;
 use crate::placement::set_capacity;
-use crate::replication::{kill_cluster, wait_for_copies};
+use crate::replication::wait_for_copies;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sync_bucket_copies_only_new_chunks_and_survives_a_lost_cluster() {
@@ -21,7 +21,7 @@ async fn sync_bucket_copies_only_new_chunks_and_survives_a_lost_cluster() {
     let link = fixture.replace_with_link(FILE).await;
     assert_eq!(fixture.read_through_cache(&link).await, LENGTH);
     let has_folded = fixture.installation.metric("alpha-1", "dbfs_fold_written_bytes_total") > 0.0;
-    kill_cluster(&mut fixture.installation, if has_folded { "alpha" } else { "beta" });
+    fixture.installation.kill(if has_folded { "alpha" } else { "beta" });
     fixture.assert_readable(&link).await;
     assert_eq!(fixture.read_through_cache(&link).await, 0);
 }
@@ -34,11 +34,11 @@ async fn fold_regains_its_copies_after_a_cluster_is_retired() {
     fixture.upload(FILE, LENGTH).await;
     let holders = fixture.clusters_of(FILE);
     fixture.write(FILE, 5, 10).await;
-    kill_cluster(&mut fixture.installation, &holders[0]);
+    fixture.installation.kill(&holders[0]);
     fixture.fold(FILE).await;
     fixture.run(&format!("cluster retire {} --yes", holders[0]));
     wait_for_copies(&fixture.installation);
-    kill_cluster(&mut fixture.installation, &holders[1]);
+    fixture.installation.kill(&holders[1]);
     fixture.assert_readable(FILE).await;
 }
 
@@ -50,7 +50,7 @@ async fn fold_keeps_no_chunk_unread_if_fewer_clusters_will_store_its_result() {
     fixture.upload(FILE, LENGTH).await;
     fixture.upload("/admin/other", LENGTH).await;
     wait_for_copies(&fixture.installation);
-    kill_cluster(&mut fixture.installation, "beta");
+    fixture.installation.kill("beta");
     // A first fold may begin before the silence is noticed, and is then refused.
     fixture.write(FILE, 5, 10).await;
     assert!(fixture.fold(FILE).await >= LENGTH);
@@ -74,7 +74,7 @@ async fn drain_moves_folded_and_patched_files() {
     fixture.fold(FILE).await;
     fixture.write(FILE, 2 * MIB, 10).await;
     fixture.run(&format!("cluster retire {drained} --yes"));
-    kill_cluster(&mut fixture.installation, &drained);
+    fixture.installation.kill(&drained);
     assert_eq!(fixture.fold(FILE).await, MIB);
 }
 

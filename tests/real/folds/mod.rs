@@ -12,7 +12,7 @@ use client::Client;
 use client::upload::{Source, UploadOptions};
 use common::path::RemotePath;
 use common::random::Random;
-use dbfs_tests::{Installation, Ran, Role, Shape, eventually, transient, until};
+use dbfs_tests::{Installation, Ran, Shape, eventually, transient, until};
 use proto::mounts::v1 as mounts;
 use proto::names::v1::PatchRange;
 use proto::objects::{Purpose, v1 as objects};
@@ -207,7 +207,6 @@ impl FoldFixture {
 
     /// The sum of `metric` over the running nodes.
     fn metric_sum(&self, metric: &str) -> usize {
-        let nodes = self.installation.processes.iter().filter(|it| it.role == Role::Chunkserver && it.is_running());
-        nodes.map(|node| self.installation.metric(&node.name, metric) as usize).sum()
+        self.installation.metric_sum(metric) as usize
     }
 }

@@ -10,7 +10,7 @@ use super::*;
 use crate::fail_points::RECLAIM_SOON;
 use crate::rebuild::backups::{create, destroy_and_restore};
 use crate::rebuild::{confirm, report};
-use crate::replication::{kill_cluster, wait_for_copies};
+use crate::replication::wait_for_copies;
 
 const SMALL_SPACE: (&str, &str) = ("DBFS__SUPERNODE__LIMITS__PATCH_TOTAL_BYTES_MAX", "100000");
 
@@ -133,7 +133,7 @@ async fn restored_clusters_rebuild_folds_and_their_copies_with_kept_chunks() {
     fixture.release_bases(FILE, 20).await;
     fixture.write(FILE, 2 * MIB, 10).await;
 
-    kill_cluster(&mut fixture.installation, "beta");
+    fixture.installation.kill("beta");
     std::fs::remove_dir_all(fixture.installation.data().join("beta-1/data/group")).unwrap();
     destroy_and_restore(&mut fixture.installation, "alpha");
     assert_eq!(report(&fixture.installation)["affected"], json!(Vec::from_iter(fixture.files.keys())));

@@ -4,6 +4,7 @@ use dbfs_tests::{Installation, Role, Shape, until};
 
 use super::{Site, content, gateway_urls};
 use crate::clients::connect_with_profile;
+use crate::fail_points::restart_all;
 use crate::interfaces::s3::S3;
 use crate::mount::Mode;
 use crate::mount::driver::{Driver, block_on};
@@ -13,13 +14,6 @@ use crate::sharing::actor::Actor;
 const FULL_DISK: Overrides = &[("DBFS__SUPERNODE__LIMITS__DISK_RESERVE_BYTES", "1000TiB")];
 const SMALL_LOG: Overrides =
     &[("DBFS__SUPERNODE__LIMITS__AUDIT_BYTES_MAX", "64KiB"), ("DBFS__SUPERNODE__TIMINGS__TIDY_PERIOD", "200ms")];
-
-fn restart_supernodes(installation: &mut Installation, overrides: Overrides) {
-    let supernodes = installation.processes.iter().filter(|process| process.role == Role::Supernode);
-    for name in supernodes.map(|process| process.name.clone()).collect::<Vec<_>>() {
-        installation.restart(&name, overrides);
-    }
-}
 
 #[test]
 fn full_metadata_disk_refuses_only_audited_reads() {
@@ -36,7 +30,7 @@ fn full_metadata_disk_refuses_only_audited_reads() {
     let link = admin.rows("share /secret/small").remove(0)["url"].as_str().unwrap().to_owned();
     admin.add_user(&site.installation, "ann");
 
-    restart_supernodes(&mut site.installation, FULL_DISK);
+    restart_all(&mut site.installation, Role::Supernode, FULL_DISK);
     until("the disk to count as full", || site.run("cat /secret/small").code == 7);
     for path in ["/secret/large", "/secret@one/small"] {
         assert!(admin.exits(7, &format!("cat {path}")).err.contains("this read is audited"));
@@ -63,7 +57,7 @@ fn full_metadata_disk_refuses_only_audited_reads() {
     admin.log_in(&site.installation, "ann", crate::rights::calls::PASSWORD).ok("list /ann");
     admin.ok("delete /secret/large");
 
-    restart_supernodes(&mut site.installation, &[]);
+    restart_all(&mut site.installation, Role::Supernode, &[]);
     until("audited reads to work again", || site.run("cat /secret/small").code == 0);
     let served = admin.column("path", "audit --action download");
     assert!(!served.is_empty() && served.iter().all(|path| path == "/secret/small"), "{served:?}");

@@ -37,7 +37,7 @@ fn console_works_in_a_browser() {
     let site = json!({
         "chromium": chromium,
         "url": installation.gateway_url(0),
-        "password": std::fs::read_to_string(installation.data().join("admin.password")).unwrap().trim(),
+        "password": installation.admin_password(),
         "scratch": installation.scratch().join("browser"),
         "issuer": issuer,
         "dbfs": dbfs_tests::dbfs_binary(),

@@ -20,7 +20,7 @@ fn remove_s3(installation: &mut Installation) {
 
 #[test]
 fn up_adds_gateways_and_down_stops_them() {
-    let mut installation = Installation::start_with_gateways(Shape { supernodes: 1, clusters: 1, nodes: 1 }, 1, &[]);
+    let mut installation = Installation::start_with_gateways(Shape::SMALLEST, 1, &[]);
     let created = installation.run(["key", "create"]).ok();
     assert!(created.err.contains(&installation.s3_url(0)) && created.out.lines().count() == 2, "{created:?}");
     remove_s3(&mut installation);

@@ -52,7 +52,7 @@ struct Site<I = Installation> {
 
 impl Site {
     fn start(gateways: u32, overrides: Overrides) -> Self {
-        let shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
+        let shape = Shape::SMALLEST;
         let installation = Installation::start_with_gateways(shape, gateways, &[SMALL_SEGMENTS, overrides].concat());
         Self::new(installation.caller(), gateway_urls(&installation), installation)
     }

@@ -12,8 +12,7 @@ use super::web::{Reply, Web};
 fn status_explains_the_loss_of_the_quorum() {
     let mut installation = Installation::start_with_gateways(Shape { supernodes: 3, clusters: 1, nodes: 1 }, 1, &[]);
     let web = Web::new(&installation.gateway_url(0));
-    let password = std::fs::read_to_string(installation.data().join("admin.password")).unwrap();
-    let credentials = json!({"user": "admin", "password": password.trim()}).to_string();
+    let credentials = json!({"user": "admin", "password": installation.admin_password()}).to_string();
     let session = web.send("POST", "/api/v1/session", credentials).expect(200).json();
     let admin = web.with("cookie", format!("dbfs_session={}", session["token"].as_str().unwrap()));
     let leader = installation.leader_of("names");

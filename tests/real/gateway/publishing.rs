@@ -71,8 +71,8 @@ fn publish_with_the_cli(site: &Site) {
 }
 
 fn publish_with_rest(site: &Site) {
-    let password = std::fs::read_to_string(site.installation.data().join("admin.password")).unwrap();
-    let login = call(&site.anonymous(0), "POST session", json!({ "user": "admin", "password": password.trim() }));
+    let password = site.installation.admin_password();
+    let login = call(&site.anonymous(0), "POST session", json!({ "user": "admin", "password": password }));
     let token = login.expect(200).json()["token"].as_str().unwrap().to_owned();
     let admin = site.anonymous(0).with("authorization", format!("Bearer {token}"));
     let grants = || admin.get("/api/v1/grants?everyone=true&path=/admin/site/a").expect(200).json()["items"].clone();

@@ -39,7 +39,7 @@ fn address(host: u8) -> IpAddr {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn forwarded_address_counts_only_from_a_gateway() {
-    let installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
+    let installation = Installation::start(Shape::SMALLEST);
     let (admin, supernode) = (Actor::admin(&installation), &installation.processes[0].control);
     until("the audit log", || installation.try_run(["audit"]));
     for user in ["ann", "bob"] {

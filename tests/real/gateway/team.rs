@@ -18,7 +18,7 @@ pub(super) struct Team {
 
 impl Team {
     pub(super) fn start() -> Self {
-        let shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
+        let shape = Shape::SMALLEST;
         let installation = Installation::start_with_gateways(shape, 1, SMALL_SEGMENTS);
         let anonymous = Web::new(&installation.gateway_url(0));
         let password = installation.scratch().join("password");

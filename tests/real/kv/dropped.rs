@@ -32,7 +32,6 @@ async fn dropped_store_is_closed_and_kept_until_its_window_ends_outside_a_recove
 
     // By the backup, the first store is dropped and overdue.
     roll_back(&mut installation, backups, &[]);
-    installation.process("supernode-1").kill();
     installation.restart(
         "supernode-1",
         &[("DBFS__SUPERNODE__TIMINGS__TRASH_KEEP", "1s"), ("DBFS__SUPERNODE__TIMINGS__TIDY_PERIOD", "1s")],

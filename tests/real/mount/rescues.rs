@@ -46,8 +46,7 @@ fn start_installation() -> Installation {
 }
 
 fn log_in(installation: &Installation, client: &Client) {
-    let password = std::fs::read_to_string(installation.data().join("admin.password")).unwrap();
-    block_on(client.login("admin", password.trim())).unwrap();
+    block_on(client.login("admin", &installation.admin_password())).unwrap();
 }
 
 /// Closes `file`, and waits for the first attempt of its rescue.

@@ -11,7 +11,7 @@ use crate::placement::set_capacity;
 
 #[test]
 fn single_node_offers_its_capacity_for_one_replica() {
-    let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
+    let mut installation = Installation::start(Shape::SMALLEST);
     set_capacity(&mut installation, "alpha-1", "512MiB");
     let client = block_on(connect(&installation));
     let lookup = LookupRequest { path: "/admin".to_owned(), in_place: true, ..Default::default() };

@@ -8,7 +8,6 @@ use serde_json::Value;
 
 use super::{LENGTH, Overlay};
 use crate::encryption::{MARKER, files_with_markers};
-use crate::replication::kill_cluster;
 use crate::settings::CHUNK;
 
 const FILE: &str = "/admin/file";
@@ -42,7 +41,7 @@ fn cache_fetches_once_survives_restarts_and_never_serves_stale_or_damaged_data()
     overlay.wait_for_location("alpha", FILE, ("beta", Some(1), false));
     overlay.download("alpha", FILE);
 
-    kill_cluster(&mut overlay.installation, "beta");
+    overlay.installation.kill("beta");
     overlay.installation.restart("alpha-1", &[]);
     overlay.wait_for_location("alpha", FILE, ("alpha", Some(0), true));
     overlay.download("alpha", FILE);
@@ -74,7 +73,7 @@ fn cache_holds_no_plaintext_once_its_node_has_a_master_key() {
     fill_cache(&overlay);
     assert_eq!(overlay.cache_files("alpha-1").len(), 1);
     assert_eq!(files_with_markers(&directory), "");
-    kill_cluster(&mut overlay.installation, "beta");
+    overlay.installation.kill("beta");
     overlay.download("alpha", FILE);
 }
 
@@ -115,7 +114,7 @@ fn copies_and_updates_hit_their_unchanged_chunks_but_unrelated_files_do_not() {
     overlay.download("alpha", "/admin/same");
     assert_eq!(fetched(&overlay), expected + CHUNK + LENGTH);
 
-    kill_cluster(&mut overlay.installation, "beta");
+    overlay.installation.kill("beta");
     for path in overlay.files.keys() {
         overlay.wait_for_location("alpha", path, ("alpha", Some(0), true));
         overlay.download("alpha", path);

@@ -49,7 +49,7 @@ fn profile_keeps_its_home_when_the_node_of_the_login_is_down() {
     let home = |overlay: &Overlay| overlay.run(&format!("locate --json {FILE}")).ok().json()["home"].clone();
     overlay.installation.process("beta-1").kill();
     assert_eq!(home(&overlay), "beta");
-    crate::replication::kill_cluster(&mut overlay.installation, "beta");
+    overlay.installation.kill("beta");
     assert_eq!(home(&overlay), serde_json::Value::Null, "reads are direct when the home cluster is down");
 }
 

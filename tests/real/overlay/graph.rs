@@ -3,7 +3,6 @@
 use dbfs_tests::{Hosts, Isolation, isolate, skip, until};
 
 use super::{LENGTH, Overlay};
-use crate::replication::kill_cluster;
 
 const FILE: &str = "/admin/file";
 
@@ -36,7 +35,7 @@ fn file_moves_to_a_reader_that_reaches_only_its_home_cluster() {
     assert_eq!(overlay.upload("alpha", "/admin/reply", 70_000), "alpha");
 
     // From here on, only caches have the file.
-    kill_cluster(&mut overlay.installation, "delta");
+    overlay.installation.kill("delta");
     overlay.download("alpha", FILE);
     hosts.cut_clients_from(&["alpha-1", "gamma-1", "delta-1"]);
     overlay.wait_for_location("beta", FILE, ("alpha", Some(1), true));
@@ -62,7 +61,7 @@ fn search_copes_with_cycles_dead_neighbours_and_the_hop_limit() {
     overlay.download("beta", FILE);
     overlay.wait_for_location("alpha", FILE, ("beta", Some(1), true));
     for dead in ["beta", "gamma"] {
-        kill_cluster(&mut overlay.installation, dead);
+        overlay.installation.kill(dead);
     }
     overlay.wait_for_location("alpha", FILE, ("delta", Some(2), false));
     overlay.download("alpha", FILE);

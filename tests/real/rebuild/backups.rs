@@ -8,8 +8,6 @@ use serde_json::json;
 use super::*;
 use crate::snapshots::leave_to_snapshots;
 
-pub(super) const SMALLEST: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
-
 fn directory(installation: &Installation) -> String {
     installation.data().join("backups").display().to_string()
 }
@@ -28,8 +26,8 @@ pub(super) fn restore(installation: &Installation, flags: &[&str]) -> Ran {
 
 /// Destroys the metadata of the servers whose names begin with `prefix`.
 pub(super) fn destroy(installation: &mut Installation, prefix: &str) {
-    kill(installation, prefix);
-    for name in members(installation, prefix) {
+    installation.kill(prefix);
+    for name in installation.names(prefix) {
         std::fs::remove_dir_all(metadata_dir(installation, &name)).unwrap();
     }
 }
@@ -58,7 +56,7 @@ fn restoring_one_backup_twice_reuses_no_ids_and_reclaims_nothing_until_confirmed
     // If reclamation were not paused, the replicas would be deleted within 15 inventories, which take 5 s.
     let inventories = || -> f64 {
         let count = |name: &String| installation.metric_with(name, "dbfs_loop_steps_total", "inventory");
-        members(&installation, "alpha").iter().map(count).sum()
+        installation.names("alpha").iter().map(count).sum()
     };
     let before = inventories();
     until("several inventories", || (inventories() > before + 15.0).then_some(()));
@@ -83,7 +81,7 @@ fn restoring_one_backup_twice_reuses_no_ids_and_reclaims_nothing_until_confirmed
 #[test]
 fn confirmation_recovers_the_files_that_were_written_after_the_backup() {
     const LARGE: u64 = (2 << 20) + 5;
-    let mut installation = Installation::start(Shape { clusters: 2, ..SMALLEST });
+    let mut installation = Installation::start(Shape { clusters: 2, ..Shape::SMALLEST });
     let update = |installation: &Installation, name: &str, byte| {
         let source = installation.scratch().join(name);
         let mut content = std::fs::read(&source).unwrap();
@@ -135,7 +133,7 @@ fn confirmation_recovers_the_files_that_were_written_after_the_backup() {
     confirm(&installation);
     assert_intact_at(&installation, "/admin/lost+found/later/file", "large");
     installation.run(["replication", "status", "--wait"]).ok();
-    kill(&mut installation, "alpha");
+    installation.kill("alpha");
     ["large", "last", "replaced", "updated"].iter().for_each(|name| assert_intact(&installation, name));
     assert_intact_at(&installation, "/frozen@old/held", "updated");
 }
@@ -143,9 +141,9 @@ fn confirmation_recovers_the_files_that_were_written_after_the_backup() {
 #[test]
 #[ignore = "soak"]
 fn a_restored_cluster_finds_chunks_that_have_moved_since_the_backup() {
-    let mut installation = Installation::with_one_supernode(Shape { nodes: 5, ..SMALLEST }, &settings());
+    let mut installation = Installation::with_one_supernode(Shape { nodes: 5, ..Shape::SMALLEST }, &settings());
     put(&installation, "moved", CHUNKED);
-    let mut holders = members(&installation, "alpha");
+    let mut holders = installation.names("alpha");
     holders.retain(|name| installation.metric(name, "dbfs_disk_chunks") > 0.0);
     assert_eq!(holders.len(), 2);
     put(&installation, "purged", CHUNKED);
@@ -170,7 +168,7 @@ fn a_restored_cluster_finds_chunks_that_have_moved_since_the_backup() {
 #[test]
 #[ignore = "soak"]
 fn a_restored_cluster_gets_replicated_files_again() {
-    let mut installation = Installation::start_with(Shape { clusters: 2, ..SMALLEST }, &settings());
+    let mut installation = Installation::start_with(Shape { clusters: 2, ..Shape::SMALLEST }, &settings());
     installation.run(["bucket", "set", "admin", "--clusters", "2", "--cluster-ack", "sync"]).ok();
     put(&installation, "early", CHUNKED);
     create(&installation);
@@ -179,14 +177,14 @@ fn a_restored_cluster_gets_replicated_files_again() {
     assert_eq!(report(&installation)["affected"], json!([]));
     confirm_with(&installation, &["--discard"]);
     installation.run(["replication", "status", "--wait"]).ok();
-    kill(&mut installation, "beta");
+    installation.kill("beta");
     assert_intact(&installation, "early");
     assert_intact(&installation, "late");
 }
 
 #[test]
 fn interrupted_and_damaged_backups_are_never_restored() {
-    let mut installation = Installation::start(SMALLEST);
+    let mut installation = Installation::start(Shape::SMALLEST);
     let directory = directory(&installation);
     let mut interrupted = installation.command();
     interrupted.args(["backup", "create", &directory]).env("DBFS_FAIL_POINTS", "backup.copied").output().unwrap();
@@ -218,13 +216,13 @@ fn interrupted_and_damaged_backups_are_never_restored() {
 #[test]
 fn the_schedule_keeps_the_latest_backups_and_reports_failures() {
     let schedule = [("DBFS__SUPERNODE__BACKUP__INTERVAL", "1s"), ("DBFS__SUPERNODE__BACKUP__KEEP", "2")];
-    let mut installation = Installation::start_with(SMALLEST, &[RECLAIM_SOON, &schedule].concat());
+    let mut installation = Installation::start_with(Shape::SMALLEST, &[RECLAIM_SOON, &schedule].concat());
     let manual = create(&installation);
     let stored = || entries(manual.parent().unwrap(), "backup-");
     let later = until("a scheduled backup", || stored().into_iter().find(|path| *path > manual));
     until("its deletion", || (!later.exists()).then_some(()));
     assert!(manual.exists());
-    kill(&mut installation, "alpha");
+    installation.kill("alpha");
     until("a failure", || (installation.metric("supernode-1", "dbfs_backup_failures_total") > 0.0).then_some(()));
     until("the alert", || (installation.metric("supernode-1", "dbfs_backup_overdue") == 1.0).then_some(()));
     assert!(installation.run(["status"]).out.contains("overdue"));
@@ -238,7 +236,7 @@ fn the_schedule_keeps_the_latest_backups_and_reports_failures() {
 #[test]
 #[ignore = "soak"]
 fn restored_supernodes_find_a_file_that_was_drained_after_the_backup() {
-    let mut installation = Installation::start_with(Shape { clusters: 2, ..SMALLEST }, &settings());
+    let mut installation = Installation::start_with(Shape { clusters: 2, ..Shape::SMALLEST }, &settings());
     put(&installation, "moved", CHUNKED);
     create(&installation);
     let entry = installation.run(["stat", "--json", "/admin/moved"]).ok().json();

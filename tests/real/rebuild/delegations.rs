@@ -1,8 +1,8 @@
 //! Rebuilt supernodes cannot recall the delegations of the lost history, so those must have ended (P2).
 
-use dbfs_tests::Installation;
+use dbfs_tests::{Installation, Shape};
 
-use super::backups::{SMALLEST, create, destroy, restore};
+use super::backups::{create, destroy, restore};
 use crate::clients::connect;
 use crate::mount::Mode;
 use crate::mount::delegations::occupy_new;
@@ -10,7 +10,7 @@ use crate::mount::driver::{Driver, block_on};
 
 #[test]
 fn no_mount_answers_from_its_cache_after_a_restore_of_the_supernodes() {
-    let mut installation = Installation::start(SMALLEST);
+    let mut installation = Installation::start(Shape::SMALLEST);
     let client = block_on(connect(&installation));
     create(&installation);
     let mount = Driver::attach(&client, "/admin".parse().unwrap(), Mode::Shared, |_| {}).unwrap();

@@ -12,12 +12,12 @@ use crate::kv::setup::{create_store, replica_directories, wait_until_healthy};
 fn roll_back(installation: &mut Installation, group: &str, directory: &Path, change: impl FnOnce(&mut Installation)) {
     let [second, third] = [2, 3].map(|number| format!("{group}-{number}"));
     let copy = installation.scratch().join("copy");
-    kill(installation, &second);
+    installation.kill(&second);
     assert!(Command::new("cp").arg("-a").arg(directory).arg(&copy).status().unwrap().success());
     installation.restart(&second, &[]);
-    kill(installation, &third);
+    installation.kill(&third);
     change(installation);
-    kill(installation, group);
+    installation.kill(group);
     std::fs::remove_dir_all(directory).unwrap();
     common::disk::rename_durably(&copy, directory).unwrap();
     installation.restart(&second, &[]);
@@ -60,9 +60,9 @@ fn rolled_back_supernodes_are_reported_and_lose_no_file() {
         lost_version = put(installation, "late", CHUNKED);
         wait_for_entries(installation, "supernode-1");
         // The cluster must remember what it saw.
-        kill(installation, "alpha");
+        installation.kill("alpha");
     });
-    members(&installation, "alpha").iter().for_each(|name| installation.restart(name, &[]));
+    installation.names("alpha").iter().for_each(|name| installation.restart(name, &[]));
     wait_for_divergence(&installation, "supernodes", None);
     assert!(put(&installation, "new", CHUNKED) > lost_version);
     assert_eq!(installation.run(["stat", "/admin/late"]).code, 3);
@@ -88,8 +88,7 @@ fn rolled_back_supernodes_are_reported_and_lose_no_file() {
     assert_eq!(digest_of(&rescued.join("admin/inline")), digest_of(&installation.scratch().join("inline")));
 
     installation.restart("supernode-1", &[]);
-    let log = installation.process("supernode-1").log.clone();
-    until("the member to wait", || std::fs::read_to_string(&log).unwrap().contains("waits for `dbfs backup confirm`"));
+    until("the member to wait", || installation.log_of("supernode-1").contains("waits for `dbfs backup confirm`"));
     assert!(replicas(&installation) >= 6.0);
     confirm(&installation);
     installation.wait_until_healthy();

@@ -3,7 +3,7 @@
 use dbfs_tests::Shape;
 use serde_json::json;
 
-use super::backups::{SMALLEST, create, destroy, destroy_and_restore, restore};
+use super::backups::{create, destroy, destroy_and_restore, restore};
 use super::*;
 
 const MIB: usize = 1 << 20;
@@ -56,7 +56,7 @@ fn confirm_without_two_disks(prefix: &str, absence: Absence, directory: &str) {
     confirm_with(&installation, &["--force"]);
 
     for node in unmounted {
-        kill(&mut installation, node);
+        installation.kill(node);
         swap_disk(&installation, node);
     }
     installation.start_missing();
@@ -91,7 +91,7 @@ fn update(installation: &Installation, name: &str, remote: &str, change: impl Fn
 
 #[test]
 fn restore_of_all_groups_keeps_later_updates_and_overdue_trash() {
-    let mut installation = Installation::start(SMALLEST);
+    let mut installation = Installation::start(Shape::SMALLEST);
     // A restore advances cluster time by more than this.
     installation.run(["bucket", "set", "admin", "--trash", "9m"]).ok();
     for name in ["appended", "edited", "untraceable", "undeleted"] {

@@ -53,12 +53,8 @@ fn purge(installation: &Installation, name: &str) {
     installation.run(["delete", "--permanent", "--yes", &format!("/admin/{name}")]).ok();
 }
 
-fn members(installation: &Installation, prefix: &str) -> Vec<String> {
-    installation.processes.iter().map(|process| process.name.clone()).filter(|name| name.starts_with(prefix)).collect()
-}
-
 fn replicas(installation: &Installation) -> f64 {
-    members(installation, "alpha").iter().map(|name| installation.metric(name, "dbfs_disk_chunks")).sum()
+    installation.names("alpha").iter().map(|name| installation.metric(name, "dbfs_disk_chunks")).sum()
 }
 
 fn wait_for_replicas(installation: &Installation, count: u32) {
@@ -105,8 +101,4 @@ fn metadata_dir(installation: &Installation, name: &str) -> PathBuf {
 fn entries(directory: &Path, prefix: &str) -> Vec<PathBuf> {
     let all = std::fs::read_dir(directory).into_iter().flatten().map(Result::unwrap);
     all.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix)).map(|entry| entry.path()).collect()
-}
-
-fn kill(installation: &mut Installation, prefix: &str) {
-    members(installation, prefix).iter().for_each(|name| installation.process(name).kill());
 }

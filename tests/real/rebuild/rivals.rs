@@ -2,7 +2,7 @@
 
 use dbfs_tests::{Shape, own_ports};
 
-use super::backups::{SMALLEST, create};
+use super::backups::create;
 use super::survivor::{check_fence, recover, wait_until_replicated};
 use super::trial::{Trial, wait_until_ready};
 use super::*;
@@ -11,7 +11,7 @@ use crate::kv::setup::create_store;
 const SHORT_WAIT: &[(&str, &str)] = &[("DBFS__SUPERNODE__TIMINGS__NEW_IDENTITY_WAIT", "1s")];
 
 fn start_with_trial_of(server: &str) -> (Installation, Trial) {
-    let mut installation = Installation::start(SMALLEST);
+    let mut installation = Installation::start(Shape::SMALLEST);
     put(&installation, "before", CHUNKED);
     let backup = create(&installation);
     put(&installation, "after", CHUNKED);
@@ -76,8 +76,7 @@ fn cluster_ignores_restored_supernodes_while_their_original_runs() {
     let live = installation.process("supernode-1").control.clone();
     let both = format!(r#"["{}", "{live}"]"#, trial.address(&live));
     installation.restart("alpha-1", &[("DBFS__CHUNKSERVER__SUPERNODES", &both)]);
-    let log = installation.process("alpha-1").log.clone();
-    let has_logged = |text: &str| std::fs::read_to_string(&log).unwrap().contains(text);
+    let has_logged = |text: &str| installation.log_of("alpha-1").contains(text);
     until("a decision", || has_logged("ignoring restored supernodes") || has_logged("realigned the cluster"));
     assert!(!has_logged("realigned the cluster"));
     assert_unharmed(&installation);
@@ -85,7 +84,7 @@ fn cluster_ignores_restored_supernodes_while_their_original_runs() {
 
 #[test]
 fn trial_leaves_the_backup_directory_of_its_original_alone() {
-    let mut installation = Installation::start_with(SMALLEST, &[("DBFS__SUPERNODE__BACKUP__INTERVAL", "1s")]);
+    let mut installation = Installation::start_with(Shape::SMALLEST, &[("DBFS__SUPERNODE__BACKUP__INTERVAL", "1s")]);
     until("a scheduled backup", || installation.status()?["backup"]["age_millis"].as_u64());
     let backup = create(&installation);
     let directory = backup.parent().unwrap();
@@ -108,7 +107,7 @@ fn trial_leaves_the_backup_directory_of_its_original_alone() {
 
 #[test]
 fn trial_resumes_a_webhook_only_while_its_original_is_stopped() {
-    let mut installation = Installation::start(SMALLEST);
+    let mut installation = Installation::start(Shape::SMALLEST);
     // No rule names the webhook, so nothing is posted.
     installation.run(["webhook", "add", "jobs", &format!("http://127.0.0.1:{}/", own_ports(1))]).ok();
     let backup = create(&installation);
@@ -125,7 +124,7 @@ fn trial_resumes_a_webhook_only_while_its_original_is_stopped() {
 #[test]
 #[ignore = "soak"]
 fn ticket_of_restored_supernodes_changes_no_live_store() {
-    let mut installation = Installation::start(SMALLEST);
+    let mut installation = Installation::start(Shape::SMALLEST);
     create_store(&installation, "keys", 1, 1);
     installation.run(["kv", "put", "keys", "name", "live"]).ok();
     let backup = create(&installation);
@@ -138,10 +137,10 @@ fn ticket_of_restored_supernodes_changes_no_live_store() {
 
 #[test]
 fn former_supernodes_serve_nothing_while_the_survivor_is_down() {
-    let mut installation = Installation::start(Shape { supernodes: 3, ..SMALLEST });
+    let mut installation = Installation::start(Shape { supernodes: 3, ..Shape::SMALLEST });
     put(&installation, "before", CHUNKED);
     wait_until_replicated(&installation, "/names/members");
-    kill(&mut installation, "supernode");
+    installation.kill("supernode");
     recover(&installation, "supernode-3", &["--yes"], "").ok();
     installation.restart("supernode-3", &[]);
     put(&installation, "after", CHUNKED);

@@ -8,7 +8,7 @@ use super::*;
 pub(super) fn recover(installation: &Installation, name: &str, flags: &[&str], fail_point: &str) -> Ran {
     let mut command = installation.command();
     command.args(["node", "recover", "--config"]).arg(installation.data().join(name).join("config.yaml"));
-    command.args(flags).env("DBFS_FAIL_POINTS", fail_point).output().unwrap().into()
+    Ran::of(command.args(flags).env("DBFS_FAIL_POINTS", fail_point))
 }
 
 /// Waits until all members have all log entries. `pointer` is the JSON pointer to the member list in the status.
@@ -57,12 +57,12 @@ fn a_lagging_supernode_reuses_no_ids_and_fences_the_former_majority() {
     put(&installation, "purged", CHUNKED);
     wait_until_replicated(&installation, "/names/members");
     assert!(recover(&installation, "supernode-3", &["--yes"], "").err.contains("E_DATA_DIR_IN_USE"));
-    kill(&mut installation, "supernode-3");
+    installation.kill("supernode-3");
     assert!(recover(&installation, "supernode-3", &["--yes"], "").err.contains("are running at"));
     let lost_version = put(&installation, "late", CHUNKED);
     purge(&installation, "purged");
     wait_for_replicas(&installation, 4);
-    kill(&mut installation, "supernode");
+    installation.kill("supernode");
 
     let untouched = recover(&installation, "supernode-3", &["-n"], "").ok().out;
     assert_eq!(recover(&installation, "supernode-3", &[], "").code, 2);
@@ -95,7 +95,7 @@ fn a_lagging_supernode_reuses_no_ids_and_fences_the_former_majority() {
 fn a_lagging_node_replays_its_log_and_keeps_unknown_chunks_until_confirmed() {
     let mut installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, &settings());
     let directory = metadata_dir(&installation, "alpha-3");
-    kill(&mut installation, "alpha-3");
+    installation.kill("alpha-3");
     let old_tables: Vec<_> =
         entries(&directory, "state").into_iter().map(|path| (std::fs::read(&path).unwrap(), path)).collect();
     installation.start_missing();
@@ -104,7 +104,7 @@ fn a_lagging_node_replays_its_log_and_keeps_unknown_chunks_until_confirmed() {
     wait_for_replicas(&installation, 2);
     let on_survivor = installation.metric("alpha-3", "dbfs_disk_chunks");
     wait_until_replicated(&installation, "/clusters/0/nodes");
-    kill(&mut installation, "alpha-3");
+    installation.kill("alpha-3");
     // Simulate a power cut: the upload is in the survivor's log, but not in its tables.
     entries(&directory, "state").iter().for_each(|path| std::fs::remove_file(path).unwrap());
     old_tables.iter().for_each(|(content, path)| std::fs::write(path, content).unwrap());
@@ -114,7 +114,7 @@ fn a_lagging_node_replays_its_log_and_keeps_unknown_chunks_until_confirmed() {
         let on_others: f64 = ["alpha-1", "alpha-2"].iter().map(|it| installation.metric(it, "dbfs_disk_chunks")).sum();
         on_survivor + on_others == 4.0
     });
-    kill(&mut installation, "alpha");
+    installation.kill("alpha");
 
     recover(&installation, "alpha-3", &["--yes"], "").ok();
     installation.restart("alpha-3", &[]);

@@ -90,10 +90,8 @@ impl Trial {
 
     /// Runs a command against the trial's copy of `supernode-1`. The backup has the live installation's login.
     pub(crate) fn run(&self, installation: &Installation, line: &str) -> Ran {
-        let supernode = installation.processes.iter().find(|process| process.name == "supernode-1").unwrap();
-        let mut command = installation.command();
-        command.env("DBFS_ENDPOINTS", self.address(&supernode.control)).args(line.split_whitespace());
-        command.output().unwrap().into()
+        let supernode = self.address(&installation.find("supernode-1").control);
+        Ran::of(installation.command().env("DBFS_ENDPOINTS", supernode).args(line.split_whitespace()))
     }
 
     pub(crate) fn run_until_ok(&self, installation: &Installation, line: &str) -> Ran {

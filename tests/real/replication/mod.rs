@@ -7,7 +7,7 @@ mod verification;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use dbfs_tests::{Installation, Ran, Role, Shape, digest_of, until, write_generated};
+use dbfs_tests::{Installation, Ran, Shape, digest_of, until, write_generated};
 use serde_json::Value;
 
 use crate::settings::{CHUNK, Overrides, SMALL_CHUNKS, SMALL_SEGMENTS};
@@ -88,16 +88,10 @@ pub(crate) fn wait_for_copies(installation: &Installation) {
     });
 }
 
-pub(crate) fn kill_cluster(installation: &mut Installation, cluster: &str) {
-    installation.processes.iter_mut().filter(|process| process.cluster == cluster).for_each(|process| process.kill());
-}
-
 /// Kills the cluster and deletes its disks.
 fn destroy_cluster(installation: &mut Installation, cluster: &str) {
-    kill_cluster(installation, cluster);
-    for process in installation.processes.iter().filter(|it| it.role == Role::Chunkserver && it.cluster == cluster) {
-        std::fs::remove_dir_all(installation.data().join(&process.name).join("data")).unwrap();
-    }
+    installation.kill(cluster);
+    installation.names(cluster).iter().for_each(|name| installation.wipe(name));
 }
 
 fn other_cluster(cluster: &str) -> &'static str {

@@ -1,7 +1,7 @@
 //! Repair from another cluster, drains, and reclaiming space.
 use dbfs_tests::{Ran, until};
 
-use super::{LENGTHS, Sites, destroy_cluster, kill_cluster, other_cluster, wait_for_copies};
+use super::{LENGTHS, Sites, destroy_cluster, other_cluster, wait_for_copies};
 use crate::fail_points::RECLAIM_SOON;
 use crate::repair::damage;
 use crate::settings::{CHUNK, SCRUB_SOON};
@@ -17,7 +17,7 @@ fn file_that_is_damaged_in_both_clusters_is_read_and_repaired() {
     // Damage a different frame of the same chunk in each cluster. The offsets are multiples of 1 MiB, because `damage`
     // finds a page by its content, and only the first page of each generated MiB is unique.
     for (cluster, at) in [("alpha", CHUNK as usize + (1 << 20)), ("beta", CHUNK as usize + (3 << 20))] {
-        kill_cluster(&mut sites.installation, cluster);
+        sites.installation.kill(cluster);
         for node in 1..=2 {
             damage(&sites.installation, &format!("{cluster}-{node}"), &content[at..at + 4096]);
         }
@@ -46,7 +46,7 @@ fn space_is_freed_in_a_cluster_that_was_offline() {
     sites.upload_each_length();
     wait_for_copies(&sites.installation);
     until("five chunks in beta", || sites.stored_chunks("beta") == Some(5));
-    kill_cluster(&mut sites.installation, "beta");
+    sites.installation.kill("beta");
     until("the status to show that beta accepts no files", || {
         sites.installation.status().is_some_and(|it| it["clusters"][1]["accepts_files"] == false)
     });

@@ -1,7 +1,7 @@
 //! A cluster's copy is released only after the others were read.
 use dbfs_tests::until;
 
-use super::{LENGTHS, Sites, destroy_cluster, kill_cluster, other_cluster, wait_for_copies};
+use super::{LENGTHS, Sites, destroy_cluster, other_cluster, wait_for_copies};
 use crate::repair::damage;
 
 /// Damages the first block of the latest upload on the only node of `cluster`.
@@ -48,7 +48,7 @@ fn dead_cluster_gets_a_supplement_until_it_returns() {
     sites.run("bucket set admin --clusters 2 --cluster-ack sync").ok();
     sites.upload("/admin/file", LENGTHS[1]);
     let dead = sites.clusters_of("/admin/file").remove(0);
-    kill_cluster(&mut sites.installation, &dead);
+    sites.installation.kill(&dead);
     until("a third copy", || sites.clusters_of("/admin/file").len() == 3);
     wait_for_copies(&sites.installation);
     assert_eq!(sites.clusters_of("/admin/file").len(), 3);

@@ -11,9 +11,8 @@ use crate::settings::{Overrides, SMALL_SEGMENTS};
 
 const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/real/s3");
 
-const SMALLEST: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
 /// Small files are stored inline only if there are three supernodes.
-const WITH_INLINE_FILES: Shape = Shape { supernodes: 3, ..SMALLEST };
+const WITH_INLINE_FILES: Shape = Shape { supernodes: 3, ..Shape::SMALLEST };
 
 #[test]
 fn clients_work_over_http() {
@@ -23,12 +22,12 @@ fn clients_work_over_http() {
 #[test]
 #[ignore = "soak"]
 fn clients_work_over_tls() {
-    run("test_clients.py", SMALLEST, 1, &[("DBFS__GATEWAY__TLS__ENABLED", "true")]);
+    run("test_clients.py", Shape::SMALLEST, 1, &[("DBFS__GATEWAY__TLS__ENABLED", "true")]);
 }
 
 #[test]
 fn boto3_features_work() {
-    run("test_features.py", SMALLEST, 1, &[]);
+    run("test_features.py", Shape::SMALLEST, 1, &[]);
 }
 
 #[test]
@@ -38,12 +37,12 @@ fn s3_and_the_cli_share_files_and_permissions() {
 
 #[test]
 fn cli_keeps_the_keys_and_attributes_of_objects() {
-    run("test_one_file.py", SMALLEST, 1, &[]);
+    run("test_one_file.py", Shape::SMALLEST, 1, &[]);
 }
 
 #[test]
 fn dates_and_listings_never_misdescribe_a_file() {
-    run("test_descriptions.py", SMALLEST, 1, &[]);
+    run("test_descriptions.py", Shape::SMALLEST, 1, &[]);
 }
 
 #[test]
@@ -58,7 +57,7 @@ fn batches_and_hints_of_a_gateway_change_no_result() {
 
 #[test]
 fn webhooks_receive_the_selected_events() {
-    run("test_webhooks.py", SMALLEST, 1, &[]);
+    run("test_webhooks.py", Shape::SMALLEST, 1, &[]);
 }
 
 #[test]
@@ -69,7 +68,7 @@ fn webhooks_use_the_proxy_of_the_environment() {
     let port = own_ports(1).to_string();
     let proxy = format!("http://user:p%40ss@127.0.0.1:{port}");
     let variables = [("http_proxy", proxy.as_str()), ("https_proxy", &proxy), ("no_proxy", "example.org")];
-    let installation = Installation::start_with_gateways(SMALLEST, 1, &[SMALL_SEGMENTS, &variables].concat());
+    let installation = Installation::start_with_gateways(Shape::SMALLEST, 1, &[SMALL_SEGMENTS, &variables].concat());
     let mut pytest = pytest(&installation, &format!("{DIRECTORY}/test_webhook_proxy.py"), false);
     // Only the servers use the proxy.
     pytest.env_remove("http_proxy").env_remove("https_proxy").env("PROXY_PORT", port);
@@ -84,14 +83,14 @@ fn imported_versions_and_many_metadata_keys_work() {
 #[test]
 fn nginx_example_works() {
     match Command::new("nginx").arg("-v").output() {
-        Ok(_) => run("test_proxy.py", SMALLEST, 1, &[]),
+        Ok(_) => run("test_proxy.py", Shape::SMALLEST, 1, &[]),
         Err(_) => skip("install nginx"),
     }
 }
 
 #[test]
 fn anonymous_callers_read_only_public_files() {
-    run("test_public.py", SMALLEST, 1, &[("DBFS__GATEWAY__LIMITS__ANONYMOUS_REQUESTS_PER_ADDRESS_MAX", "4")]);
+    run("test_public.py", Shape::SMALLEST, 1, &[("DBFS__GATEWAY__LIMITS__ANONYMOUS_REQUESTS_PER_ADDRESS_MAX", "4")]);
 }
 
 #[test]
@@ -103,7 +102,7 @@ fn private_upload_is_accepted_under_a_suspended_bucket_acl() {
         let path = format!("{DIRECTORY}/test_forbidden_public.py::{name}");
         println!("{}", Ran::from(pytest(installation, &path, false).output().unwrap()).ok().out);
     };
-    let mut installation = Installation::start_with_gateways(SMALLEST, 1, SMALL_SEGMENTS);
+    let mut installation = Installation::start_with_gateways(Shape::SMALLEST, 1, SMALL_SEGMENTS);
     run_case(&installation, "test_while_allowed");
     installation.restart("supernode-1", &[("DBFS__SUPERNODE__PUBLIC_READ", "false")]);
     run_case(&installation, "test_while_forbidden");

@@ -9,7 +9,7 @@ use super::stopped::{StoppedInstallation, files_in};
 use crate::clients::connect;
 use crate::settings::SMALL_SEGMENTS;
 
-const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
+const SHAPE: Shape = Shape::SMALLEST;
 /// 2090-01-01.
 const UNTIL_MILLIS: u64 = 3_786_912_000_000;
 

@@ -87,7 +87,7 @@ fn second_run_completes_the_first_and_replaces_nothing() {
 
 #[test]
 fn salvaged_entries_get_at_most_their_stored_modes() {
-    let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
+    let mut installation = Installation::start(Shape::SMALLEST);
     let scratch = installation.scratch().to_owned();
     let shell = |script| Ran::of(Command::new("sh").args(["-ec", script]).current_dir(&scratch));
     shell("mkdir -p s/home s/ro s/kept out/admin/s/kept; chmod 755 out/admin/s/kept").ok();

@@ -1,8 +1,7 @@
 //! `dbfs apply`, bad input, and the life cycle of buckets and users.
 
-use dbfs_tests::{Installation, write_generated};
+use dbfs_tests::{Installation, Shape, write_generated};
 
-use super::SMALLEST;
 use super::actor::Actor;
 use crate::tenant::Tenant;
 
@@ -16,7 +15,7 @@ grants:
 
 #[test]
 fn buckets_groups_and_users_are_created_changed_and_removed() {
-    let installation = Installation::start(SMALLEST);
+    let installation = Installation::start(Shape::SMALLEST);
     let admin = Actor::admin(&installation);
     let [ann, bob] = ["ann", "bob"].map(|name| admin.add_user(&installation, name));
     write_generated(&installation.scratch().join("file"), 60 << 10, 1);

@@ -68,7 +68,7 @@ async fn sharing_is_recorded_without_secrets_and_survives_failover() {
     until("--follow to print each record once", || std::fs::read_to_string(&followed).unwrap().starts_with(&exported));
 
     texts.push(exported);
-    texts.extend(installation.processes.iter().map(|process| std::fs::read_to_string(&process.log).unwrap()));
+    texts.push(installation.logs());
     for secret in [&key.secret, PASSWORD, &token].map(str::to_lowercase) {
         let leak = texts.iter().flat_map(|text| text.lines()).find(|line| line.to_lowercase().contains(&secret));
         assert_eq!(leak, None);

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use client::access::KeyCredentials;
 use common::time::Clock;
-use dbfs_tests::{Installation, eventually, until};
+use dbfs_tests::{Installation, Shape, eventually, until};
 
-use super::SMALLEST;
 use super::actor::Actor;
 use crate::clients::connect;
 use crate::gateway::web::Web;
@@ -17,7 +16,7 @@ const LIFETIME: Duration = Duration::from_secs(20);
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn keys_links_and_logins_expire_during_an_outage() {
     let settings = [("DBFS__SUPERNODE__TIMINGS__TOKEN_LIFETIME", "20s")];
-    let mut installation = Installation::start_with_gateways(SMALLEST, 1, &settings);
+    let mut installation = Installation::start_with_gateways(Shape::SMALLEST, 1, &settings);
     until("the supernodes to support links", || installation.try_run(["share", "list"]));
     let admin = Actor::admin(&installation);
     let lasting = admin.create_key("--expires 1h");

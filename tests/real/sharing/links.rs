@@ -5,7 +5,7 @@ use client::gateway::{GatewayLink, GatewayReport};
 use client::{Client, Settings};
 use common::ids::UploadId;
 use common::tls::Role;
-use dbfs_tests::{Installation, eventually, until, write_generated};
+use dbfs_tests::{Installation, Shape, eventually, until, write_generated};
 use proto::access::v1::OpenShareRequest;
 use proto::access::v1::access_client::AccessClient;
 use proto::names::v1::OpenUploadRequest;
@@ -13,14 +13,13 @@ use proto::names::v1::names_client::NamesClient;
 use serde_json::json;
 use tonic::transport::Channel;
 
-use super::SMALLEST;
 use super::actor::Actor;
 use crate::rights::callers::Caller;
 use crate::rights::calls::{PASSWORD, hello, open};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn supernodes_keep_restrictions_links_and_upload_progress() {
-    let installation = Installation::start(SMALLEST);
+    let installation = Installation::start(Shape::SMALLEST);
     until("the supernodes to support links", || installation.try_run(["share", "list"]));
     let (admin, supernode) = (Actor::admin(&installation), &installation.processes[0].control);
     let ann = admin.add_user(&installation, "ann");

@@ -9,7 +9,4 @@ mod namesakes;
 mod transfers;
 pub(crate) mod upgraded;
 
-use dbfs_tests::Shape;
-
-const SMALLEST: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
 const TINY_CHUNKS: (&str, &str) = ("DBFS__SUPERNODE__LIMITS__CHUNK_BYTES", "64KiB");

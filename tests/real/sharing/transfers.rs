@@ -5,10 +5,10 @@ use std::fs::File;
 use std::io::Read;
 use std::process::Stdio;
 
-use dbfs_tests::{Installation, until, write_generated};
+use dbfs_tests::{Installation, Shape, until, write_generated};
 
+use super::TINY_CHUNKS;
 use super::actor::Actor;
-use super::{SMALLEST, TINY_CHUNKS};
 
 /// At the rate [`SLOWLY`], a transfer of this size outlasts the test's timeout. The test therefore fails if the
 /// transfer is refused only at its end.
@@ -21,7 +21,7 @@ const MEDIUM: u64 = 4 << 20;
 fn revocation_stops_exactly_the_affected_transfers() {
     let short_tickets = ("DBFS__SUPERNODE__TIMINGS__SHARED_TICKET_LIFETIME", "3s");
     let short_grants = ("DBFS__CHUNKSERVER__TIMINGS__GRANT_LIFETIME", "3s");
-    let installation = Installation::start_with(SMALLEST, &[TINY_CHUNKS, short_tickets, short_grants]);
+    let installation = Installation::start_with(Shape::SMALLEST, &[TINY_CHUNKS, short_tickets, short_grants]);
     let (admin, scratch) = (Actor::admin(&installation), installation.scratch());
     let [grantee, member, stays] = ["grantee", "member", "stays"].map(|name| admin.add_user(&installation, name));
     write_generated(&scratch.join("large"), LARGE, 1);

@@ -52,7 +52,7 @@ const SCENARIOS: &[fn(&Scenario<'_>)] = &[
 
 #[test]
 fn trees_are_mirrored_safely() {
-    let installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 1 });
+    let installation = Installation::start(Shape::SMALLEST);
     let admin = Actor::admin(&installation);
     let faults = DiskFaults::prepare(&installation.scratch().join("faults"));
     let failed = SCENARIOS.iter().enumerate().filter(|(number, run)| {

@@ -3,7 +3,7 @@
 use dbfs_tests::{Shape, until};
 
 use super::{CHUNK, LENGTH, ONE_NODE, RECLAIM_SOON, THREE_NODES, TierFixture, WITH_CACHE};
-use crate::replication::{kill_cluster, wait_for_copies};
+use crate::replication::wait_for_copies;
 use crate::snapshots::leave_to_snapshots;
 
 const FILE: &str = "/admin/file";
@@ -97,7 +97,7 @@ fn moved_file_is_read_through_and_copied_to_another_cluster() {
     tiered.run("bucket set admin --clusters 2").ok();
     wait_for_copies(&tiered.installation);
     tiered.wait_for_status("the copy to be moved too", |status| status["moved_bytes"] == 2 * LENGTH);
-    kill_cluster(&mut tiered.installation, first.as_str().unwrap());
+    tiered.installation.kill(first.as_str().unwrap());
     tiered.assert_readable();
 }
 

@@ -24,7 +24,7 @@ const CHUNK: u64 = 2 << 20;
 /// A file of this length has two full chunks, which get one object each, and a short chunk, which is packed.
 const LENGTH: u64 = 2 * CHUNK + 70_001;
 
-const ONE_NODE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
+const ONE_NODE: Shape = Shape::SMALLEST;
 /// The servers of [`ONE_NODE`].
 const SERVERS: [&str; 2] = ["supernode-1", "alpha-1"];
 const KEY_FILE: &str = "DBFS__ENCRYPTION__KEY_FILE";

@@ -8,7 +8,7 @@ use receiver::{Answer, Receiver, key_of};
 
 #[test]
 fn failing_receiver_is_reported_and_gets_its_backlog_in_order_after_a_restart() {
-    let mut installation = Installation::start_with_gateways(Shape { supernodes: 1, clusters: 1, nodes: 1 }, 1, &[]);
+    let mut installation = Installation::start_with_gateways(Shape::SMALLEST, 1, &[]);
     let file = installation.scratch().join("file");
     std::fs::write(&file, "content").unwrap();
     let keys = ["c", "a", "b"];

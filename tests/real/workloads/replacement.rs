@@ -52,8 +52,7 @@ impl Replacement {
 /// Restarts `servers` with empty data directories.
 pub(crate) fn wipe(installation: &mut Installation, servers: &[&str]) {
     for server in servers {
-        installation.process(server).kill();
-        std::fs::remove_dir_all(installation.data().join(server).join("data")).unwrap();
+        installation.wipe(server);
     }
     installation.start_missing();
 }

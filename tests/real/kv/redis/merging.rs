@@ -118,7 +118,7 @@ fn the_log_has_keys_but_no_values(installation: &Installation, raw: &mut RawConn
     ]);
     installation.run(["kv", "put", "data", "grpc-key", "private-value"]).ok();
     let logs = until("the requests in the log", || {
-        let logs = String::from_iter(installation.processes.iter().map(|it| std::fs::read_to_string(&it.log).unwrap()));
+        let logs = installation.logs();
         ["resp-key", "script-key", "grpc-key"].iter().all(|key| logs.contains(key)).then_some(logs)
     });
     assert_eq!(logs.lines().find(|line| line.contains("private-value")), None);

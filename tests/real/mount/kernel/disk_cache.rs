@@ -1,6 +1,6 @@
 //! `dbfs mount --cache-size`. `folds/disk_cache.rs` tests the kinds of stored content.
 
-use dbfs_tests::{Installation, Role, Shape, http_get, own_ports, until};
+use dbfs_tests::{Installation, Shape, http_get, own_ports, until};
 
 use super::{Mounted, is_isolated, run};
 use crate::settings::{DROP_SOON, Overrides, SMALL_CHUNKS};
@@ -37,8 +37,7 @@ fn mount(installation: &Installation, flags: &str) -> Mounted {
 }
 
 fn sent_bytes(installation: &Installation) -> f64 {
-    let nodes = installation.processes.iter().filter(|process| process.role == Role::Chunkserver);
-    nodes.map(|node| installation.metric(&node.name, "dbfs_data_sent_bytes_total")).sum()
+    installation.metric_sum("dbfs_data_sent_bytes_total")
 }
 
 fn check_second_pass(installation: &Installation) {

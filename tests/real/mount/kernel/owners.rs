@@ -6,7 +6,7 @@ use super::{Mounted, is_isolated, run};
 use crate::gateway::web::Web;
 use crate::interfaces::s3::S3;
 
-pub(super) const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 1 };
+pub(super) const SHAPE: Shape = Shape::SMALLEST;
 pub(super) const ACLS: &str = include_str!("acls.py");
 pub(super) const UNCACHED: [&str; 3] = ["--allow-other", "--cache-ttl", "0s"];
 

@@ -44,10 +44,7 @@ fn streamed_files_survive_a_pause_in_which_uploads_expire() {
     let mut writer = writer.env("CODE", PAUSED_WRITES).stdin(Stdio::piped()).stderr(Stdio::inherit()).spawn().unwrap();
     assert_eq!(BufReader::new(writer.stdout.take().unwrap()).lines().next().unwrap().unwrap(), "written");
     mounts.iter().for_each(|mount| signal(mount.process.0.id(), "STOP"));
-    until("the uploads to expire", || {
-        let nodes = installation.processes.iter().filter(|process| process.role != Role::Supernode);
-        nodes.map(|node| installation.metric(&node.name, "dbfs_uploads_abandoned_total")).sum::<f64>() >= 2.0
-    });
+    until("the uploads to expire", || installation.metric_sum("dbfs_uploads_abandoned_total") >= 2.0);
     mounts.iter().for_each(|mount| signal(mount.process.0.id(), "CONT"));
     assert!(writer.wait().unwrap().success());
     run(&installation, "dbfs cat /admin/{held,continued,closed} | cmp - <(cat long long short)");

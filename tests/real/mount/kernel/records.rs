@@ -2,7 +2,7 @@
 
 use std::process::Stdio;
 
-use dbfs_tests::{Foreground, Installation, Role, Shape, until};
+use dbfs_tests::{Foreground, Installation, Shape, until};
 
 use super::appenders::{Appenders, LOG};
 use super::{Mounted, is_isolated, run, shell};
@@ -31,11 +31,7 @@ impl Victim {
         match self {
             Self::NamesLeader => installation.leader_of("names"),
             Self::ClusterLeader => installation.leader_of("alpha"),
-            Self::Node => {
-                let leader = installation.leader_of("alpha");
-                let mut nodes = installation.processes.iter().filter(|it| it.role == Role::Chunkserver);
-                nodes.find(|it| it.name != leader).unwrap().name.clone()
-            }
+            Self::Node => installation.follower_of("alpha"),
         }
     }
 }

@@ -8,7 +8,7 @@ mod sync_tools;
 use dbfs_tests::{Installation, Shape, until};
 
 use super::backups::{create, destroy, destroy_and_restore, restore};
-use super::{CHUNKED, kill, members, put, replicas, report};
+use super::{CHUNKED, put, replicas, report};
 use crate::gateway::web::Web;
 use crate::settings::{DEAD_SOON, DROP_SOON, SCRUB_SOON, SMALL_SEGMENTS};
 use crate::sharing::actor::Actor;
@@ -60,10 +60,9 @@ fn restored_cluster_reports_its_lost_files_until_they_are_replaced_or_written_of
     site.installation.wait_until_healthy();
 
     site.assert_keys(false);
-    kill(&mut site.installation, "alpha");
-    let stores = members(&site.installation, "alpha")
-        .into_iter()
-        .map(|name| site.installation.data().join(name).join("data/kv"));
+    site.installation.kill("alpha");
+    let stores =
+        site.installation.names("alpha").into_iter().map(|name| site.installation.data().join(name).join("data/kv"));
     stores.filter(|directory| directory.exists()).for_each(|directory| std::fs::remove_dir_all(directory).unwrap());
     site.installation.start_missing();
     site.assert_keys(true);
@@ -137,7 +136,7 @@ fn retirement_names_its_losses_first_and_keeps_tiered_files_unless_told_otherwis
     site.upload("/safe/replicated", CHUNKED, Stored::OnDisks);
     site.run("replication status --wait").ok();
 
-    kill(&mut site.installation, "alpha");
+    site.installation.kill("alpha");
     let planned =
         until("the preview", || site.installation.try_run(["cluster", "retire", "alpha", "-n", "--json"])).json();
     assert_eq!((names(planned["files"].as_array().unwrap()), &planned["tiered_files"]), (lost.clone(), &1.into()));
@@ -166,7 +165,7 @@ fn lost_files_of_a_snapshot_are_named_and_written_off_by_their_plain_path() {
     admin.ok("snapshot create admin old");
     admin.ok("delete --yes /admin/trashed");
     leave_to_snapshots(&installation, "/admin/held", CHUNKED);
-    kill(&mut installation, "alpha");
+    installation.kill("alpha");
     let planned = until("the preview", || installation.try_run(["cluster", "retire", "alpha", "-n"]));
     assert!(planned.out.contains("/admin@old/held"), "{planned:?}");
     until("the retirement", || installation.try_run(["cluster", "retire", "alpha", "--yes"]));
@@ -200,7 +199,7 @@ fn restore_onto_empty_machines_loses_all_but_inline_and_tiered_files() {
     site.fill("all");
     create(&site.installation);
     site.installation.kill_all();
-    for name in [members(&site.installation, "supernode"), members(&site.installation, "alpha")].concat() {
+    for name in [site.installation.names("supernode"), site.installation.names("alpha")].concat() {
         std::fs::remove_dir_all(site.installation.data().join(name).join("data")).unwrap();
     }
     restore(&site.installation, &["--yes"]).ok();

@@ -1,12 +1,12 @@
 //! A mount never shows a lost file like its source, so that `rsync --remove-source-files` replaces it (P14).
 
-use dbfs_tests::{Installation, until};
+use dbfs_tests::{Installation, Shape, until};
 use mount::{AttributeChange, Errno, Time};
 
 use crate::clients::connect;
 use crate::mount::Mode;
 use crate::mount::driver::{Driver, READ, block_on};
-use crate::rebuild::backups::{SMALLEST, create, destroy_and_restore};
+use crate::rebuild::backups::{create, destroy_and_restore};
 
 const BYTES: usize = 100_000;
 const MODES: [Mode; 4] = [Mode::Shared, Mode::NoDelegations, Mode::WriteBack, Mode::Exclusive];
@@ -24,7 +24,7 @@ fn is_shown_as_lost(mount: &Driver) -> bool {
 
 #[test]
 fn cached_file_that_becomes_lost_differs_from_its_source_until_it_is_overwritten() {
-    let mut installation = Installation::start(SMALLEST);
+    let mut installation = Installation::start(Shape::SMALLEST);
     let client = block_on(connect(&installation));
     let content = vec![7; BYTES];
     create(&installation);

@@ -4,12 +4,12 @@ use std::process::Command;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use dbfs_tests::{Installation, Ran, digest_of, until, write_generated};
+use dbfs_tests::{Installation, Ran, Shape, digest_of, until, write_generated};
 use serde_json::Value;
 
 use crate::gateway::web::Web;
 use crate::interfaces::s3::S3;
-use crate::rebuild::backups::{SMALLEST, create, destroy_and_restore};
+use crate::rebuild::backups::{create, destroy_and_restore};
 use crate::s3::has_clients;
 
 const BYTES: u64 = 100_000;
@@ -57,7 +57,7 @@ fn sync_tools_replace_a_lost_file_and_no_request_calls_it_stored() {
     if !has_clients() {
         return;
     }
-    let mut installation = Installation::start_with_gateways(SMALLEST, 1, &[]);
+    let mut installation = Installation::start_with_gateways(Shape::SMALLEST, 1, &[]);
     let rights = "list,read,write,delete,manage";
     let key = until("a key", || installation.try_run(["--json", "key", "create", "--rights", rights])).json();
     let original = installation.scratch().join("original");
