@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use common::time::Clock;
-use dbfs_tests::{Installation, Shape, dbfs_binary, until, write_generated};
+use dbfs_tests::{Installation, Shape, dbfs_binary, until};
 use rcgen::string::PrintableString;
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, DnType, DnValue, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -78,9 +78,8 @@ fn node_with_a_new_key_is_accepted_by_supernodes_that_start_late() {
     let begun = clock.now();
     until("20 s without a supernode", || (clock.now().since(begun) > Duration::from_secs(20)).then_some(()));
     installation.restart("supernode-1", &[]);
-    let source = installation.scratch().join("source");
-    write_generated(&source, 100_000, 1);
-    until("the cluster to accept a file", || installation.try_run(["upload", source.to_str().unwrap(), "/admin/late"]));
+    installation.generate(100_000, 1);
+    until("the cluster to accept a file", || installation.try_run(["upload", &installation.source(), "/admin/late"]));
 }
 
 /// A CA with the names and the usages that cert-manager gives it.

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use dbfs_tests::{Foreground, Installation, Ran, Role, Shape, digest_of, is_ready, until, write_generated};
+use dbfs_tests::{Foreground, Installation, Ran, Role, Shape, is_ready, until};
 
 use crate::start_up::on_other_ports;
 
@@ -85,9 +85,7 @@ fn cloned_directory_is_refused_whether_original_is_up_or_down() {
             installation.log_of(name).contains("started from a copy of this node's data directory")
         });
     }
-    let source = installation.scratch().join("source");
-    let digest = write_generated(&source, 9 << 20, 1);
-    installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();
+    let digest = installation.upload("/admin/f", 9 << 20, 1);
     // The copy is out of date once the leader knows that the original has stored newer entries. The reported status may
     // predate the restart, so first wait for two appends. By the second append, the leader has received the reply to
     // the first.
@@ -119,7 +117,5 @@ fn cloned_directory_is_refused_whether_original_is_up_or_down() {
         until(&format!("{name} to serve from the old copy"), || is_ready(&installation.find(name).metrics));
     }
     installation.wait_until_healthy();
-    let back = installation.scratch().join("back");
-    installation.run(["download", "/admin/f", back.to_str().unwrap()]).ok();
-    assert_eq!(digest_of(&back), digest);
+    installation.assert_download("/admin/f", &digest);
 }

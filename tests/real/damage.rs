@@ -51,12 +51,10 @@ impl DamageFixture {
 
     /// Uploads files until the node has a replica of one. Repair may have moved all its earlier replicas away.
     fn give_replica(&mut self) {
-        let source = self.installation.scratch().join("source");
         until("a new replica on the damaged node", || {
             let number = self.files.len() as u64;
             let path = format!("/admin/{number}");
-            self.files.push((path.clone(), write_generated(&source, 3 << 20, number)));
-            self.installation.run(["upload", source.to_str().unwrap(), &path]).ok();
+            self.files.push((path.clone(), self.installation.upload(&path, 3 << 20, number)));
             holders(&self.installation, &path).is_some_and(|all| all.concat().iter().any(|node| node == self.victim))
         });
     }
@@ -282,10 +280,8 @@ fn rolled_back_disk_is_brought_up_to_date() {
     let disk = damaged.directory().join("data/chunks");
     let aside = damaged.installation.scratch().join("aside");
     damaged.kill();
-    let copy = |from: &Path, to: &Path| {
-        let copied = Command::new("cp").args(["-a", "--sparse=always"]).args([from, to]).status().unwrap();
-        assert!(copied.success());
-    };
+    let copy =
+        |from: &Path, to: &Path| Ran::of(Command::new("cp").args(["-a", "--sparse=always"]).args([from, to])).ok();
     copy(&disk, &aside);
     assert_eq!(damaged.start_again(), None);
 
@@ -293,11 +289,9 @@ fn rolled_back_disk_is_brought_up_to_date() {
         damaged.installation.run(["delete", "--yes", &path]).ok();
     }
     damaged.installation.run(["trash", "empty", "--yes"]).ok();
-    let source = damaged.installation.scratch().join("source");
     for number in 0..12 {
         let path = format!("/admin/late/{number}");
-        let digest = write_generated(&source, LATE_BYTES, 100 + number);
-        damaged.installation.run(["upload", source.to_str().unwrap(), &path]).ok();
+        let digest = damaged.installation.upload(&path, LATE_BYTES, 100 + number);
         damaged.files.push((path, digest));
     }
     let is_held = |path: &str| {

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
-use dbfs_tests::{Installation, Shape, digest_of, until, write_generated};
+use dbfs_tests::{Installation, Shape, until};
 use serde_json::Value;
 
 use crate::repair::{damage, find, holders};
@@ -28,22 +28,17 @@ fn three_damaged_copies_on_three_nodes_are_combined() {
 fn block_without_a_checksum_is_verified_with_that_of_the_other_replica() {
     let shape = Shape { supernodes: 1, clusters: 1, nodes: 2 };
     let installation = Installation::start_with(shape, &[SMALL_CHUNKS, SMALL_SEGMENTS].concat());
-    let source = installation.scratch().join("source");
-    let back = installation.scratch().join("back");
     installation.run(["heal", "pause"]).ok();
     for (path, length, _) in FILES {
-        let digest = write_generated(&source, length, length);
-        installation.run(["upload", source.to_str().unwrap(), path]).ok();
-        let first_page = &std::fs::read(&source).unwrap()[..4096];
+        let digest = installation.upload(path, length, length);
+        let first_page = &std::fs::read(installation.source()).unwrap()[..4096];
         // One replica loses its first block, and the other its whole trailer.
         damage(&installation, "alpha-1", first_page);
         let (segment, payload_at) = find(&installation.data().join("alpha-2"), first_page).unwrap();
         let segment = File::options().write(true).open(segment).unwrap();
         segment.write_all_at(&[0; 4096], payload_at + length.next_multiple_of(4096)).unwrap();
 
-        installation.run(["download", path, back.to_str().unwrap()]).ok();
-        assert_eq!(digest_of(&back), digest);
-        std::fs::remove_file(&back).unwrap();
+        installation.assert_download(path, &digest);
     }
     installation.run(["scrub", "start"]).ok();
     wait_for_findings(&installation, 2 * FILES.len(), "waiting");
@@ -55,12 +50,10 @@ fn damage_every_copy(nodes: u32) {
     let shape = Shape { supernodes: 1, clusters: 1, nodes };
     let mut installation = Installation::start_with(shape, &[SMALL_CHUNKS, SMALL_SEGMENTS, SCRUB_SOON].concat());
     installation.run(["bucket", "set", "admin", "--copies", nodes.to_string().as_str()]).ok();
-    let source = installation.scratch().join("source");
     let mut files = Vec::new();
     for (path, length, step) in FILES {
-        let digest = write_generated(&source, length, length);
-        installation.run(["upload", source.to_str().unwrap(), path]).ok();
-        files.push((path, digest, std::fs::read(&source).unwrap(), step));
+        let digest = installation.upload(path, length, length);
+        files.push((path, digest, std::fs::read(installation.source()).unwrap(), step));
     }
     let all_holders = |installation: &Installation, path: &str| {
         until(&format!("a good copy of {path} on every node"), || {
@@ -85,14 +78,7 @@ fn damage_every_copy(nodes: u32) {
     }
     let text = installation.run(["scrub", "status"]).ok().out;
     assert!(text.contains("/admin/small") && text.contains("waiting"), "{text}");
-    let back = installation.scratch().join("back");
-    let check_files = || {
-        for (path, digest, _, _) in &files {
-            until("a download", || installation.try_run(["download", *path, back.to_str().unwrap()]));
-            assert_eq!(digest_of(&back), *digest);
-            std::fs::remove_file(&back).unwrap();
-        }
-    };
+    let check_files = || files.iter().for_each(|(path, digest, _, _)| installation.wait_for_download(path, digest));
     check_files();
 
     installation.run(["heal", "start"]).ok();

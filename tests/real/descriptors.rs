@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::tls::{self, ALPN_CONTROL, Role as Certificate};
-use dbfs_tests::{Installation, Role, Shape, until, write_generated};
+use dbfs_tests::{Installation, Role, Shape, until};
 
 /// The limit of open files per process.
 const DESCRIPTORS: u32 = 256;
@@ -66,9 +66,8 @@ fn elections(installation: &Installation, member: &str) -> usize {
 #[ignore = "soak"]
 fn client_flood_does_not_cut_off_any_member_from_its_group() {
     let mut installation = Installation::start_limited(Shape::ONE_CLUSTER, DESCRIPTORS);
-    let source = installation.scratch().join("source");
-    write_generated(&source, 3 << 20, 1);
-    let source = source.to_str().unwrap().to_owned();
+    installation.generate(3 << 20, 1);
+    let source = installation.source();
     let (names, alpha) = (installation.leader_of("names"), installation.leader_of("alpha"));
     let other = |role: Role, leader: &str| {
         let mut all = installation.processes.iter();

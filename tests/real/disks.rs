@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use dbfs_tests::{DiskFault, DiskFaults, Installation, Ran, Shape, digest_of, until, write_generated};
+use dbfs_tests::{DiskFault, DiskFaults, Installation, Ran, Shape, until};
 use serde_json::Value;
 
 use crate::paused_upload::nodes;
@@ -22,21 +22,12 @@ impl SingleFileFixture {
     fn start(timers: Overrides) -> Self {
         let installation =
             Installation::with_one_supernode(Shape::ONE_CLUSTER, &[SMALL_SEGMENTS, DROP_SOON, timers].concat());
-        let digest = write_generated(&installation.scratch().join("source"), 300_000, 1);
-        let this = Self { installation, digest };
-        this.upload(FILE).ok();
-        this
-    }
-
-    fn upload(&self, path: &str) -> Ran {
-        self.installation.run(["upload", self.installation.scratch().join("source").to_str().unwrap(), path])
+        let digest = installation.upload(FILE, 300_000, 1);
+        Self { installation, digest }
     }
 
     fn check_file(&self) {
-        let back = self.installation.scratch().join("back");
-        self.installation.run(["download", FILE, back.to_str().unwrap()]).ok();
-        assert_eq!(digest_of(&back), self.digest);
-        std::fs::remove_file(back).unwrap();
+        self.installation.assert_download(FILE, &self.digest);
     }
 
     /// Waits until the file is on exactly two live nodes other than `without`, and returns them.
@@ -137,7 +128,7 @@ fn io_error_at_read_write_or_fsync_fails_the_disk_but_not_the_node() {
         until(&format!("{fault:?} to fail the disk of {victim}"), || {
             match fault {
                 DiskFault::Read => drop(stored.installation.run(["scrub", "start"])),
-                _ => drop(stored.upload(&paths.next()?).ok()),
+                _ => drop(stored.installation.run(["upload", &stored.installation.source(), &paths.next()?]).ok()),
             }
             stored.check_file();
             stored.shows_disk(&victim, &["failing"]).then_some(())

@@ -46,9 +46,7 @@ fn a_node_is_drained_under_load_switched_off_and_retired() {
 
     paused.finish().ok();
     for path in ["/admin/before", "/admin/across"] {
-        installation.run(["download", path, &back]).ok();
-        assert_eq!(digest_of(back.as_ref()), digest, "{path}");
-        std::fs::remove_file(&back).unwrap();
+        installation.assert_download(path, &digest);
     }
     installation.run(["download", "-r", "/admin/during", &back]).ok();
     for number in 0..count {
@@ -91,9 +89,7 @@ fn rejoin_on_retained_volumes(installation: &mut Installation, name: &str) {
 #[test]
 fn disks_are_added_and_removed_while_their_node_runs() {
     let mut installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, &[SMALL_SEGMENTS, DROP_SOON].concat());
-    let source = installation.scratch().join("source");
-    let digest = write_generated(&source, 3 << 20, 1);
-    installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();
+    let digest = installation.upload("/admin/f", 3 << 20, 1);
     let (config, pid) = {
         let node = installation.process("alpha-1");
         (node.config.clone(), node.pid.unwrap())
@@ -121,9 +117,7 @@ fn disks_are_added_and_removed_while_their_node_runs() {
     configure(&new);
     until("the old disk to be released", || (disks()? == [added.to_str().unwrap()]).then_some(()));
     std::fs::remove_dir_all(&first).unwrap();
-    let copy = installation.scratch().join("copy");
-    installation.run(["download", "/admin/f", copy.to_str().unwrap()]).ok();
-    assert_eq!(digest_of(&copy), digest);
+    installation.assert_download("/admin/f", &digest);
 }
 
 /// A new node joins during uploads. It receives chunks at once, and no upload fails.

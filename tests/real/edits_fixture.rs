@@ -9,7 +9,7 @@ use client::changes::ChangeKind;
 use client::download::{DownloadOptions, Sink};
 use client::upload::{Source, UploadOptions};
 use common::path::RemotePath;
-use dbfs_tests::{Installation, Ran, digest_of, until};
+use dbfs_tests::{Installation, Ran, until};
 use proto::objects::v1::change::Action;
 use proto::objects::{Purpose, v1 as objects};
 use proto::webhooks::v1::{Rule, Rules};
@@ -114,10 +114,8 @@ pub(crate) fn check(installation: &Installation) {
     let Ok(cursor) = std::fs::read_to_string(installation.data().join(CURSOR_FILE)) else { return };
     let client = block_on(connect(installation));
     check_paused_link(installation, &client);
-    let copy = installation.scratch().join("copy");
     for (name, digest) in current() {
-        installation.run(["download", &format!("/{name}"), copy.to_str().unwrap()]).ok();
-        assert_eq!(digest_of(&copy), digest, "{name}");
+        installation.assert_download(&format!("/{name}"), &digest);
     }
     check_feed(installation, &client, cursor.trim());
     check_further_edits(&client);

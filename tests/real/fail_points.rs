@@ -6,13 +6,12 @@
 
 use std::io::Write;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use crate::paused_upload::{PausedUpload, SOURCE_BYTES, nodes};
 use crate::settings::{CHUNK, SMALL_CHUNKS};
 use common::fail::VARIABLE;
-use dbfs_tests::{Installation, Role, Shape, digest_of, until, write_generated};
+use dbfs_tests::{Installation, Role, Shape, until};
 
 /// Short deadlines, so that trash expires and chunks are dropped during a test.
 pub(crate) const RECLAIM_SOON: &[(&str, &str)] = &[
@@ -51,7 +50,6 @@ pub(crate) fn restart_all(installation: &mut Installation, role: Role, environme
 
 struct CrashFixture {
     installation: Installation,
-    source: PathBuf,
     digest: String,
     round: u32,
     /// The role whose processes may still be armed.
@@ -69,9 +67,8 @@ impl CrashFixture {
     }
 
     fn with_installation(installation: Installation) -> Self {
-        let source = installation.scratch().join("source");
-        let digest = write_generated(&source, 300_000, 7);
-        Self { installation, source, digest, round: 0, armed: None }
+        let digest = installation.generate(300_000, 7);
+        Self { installation, digest, round: 0, armed: None }
     }
 
     /// Restarts every process of `role` with `point` armed, and disarms the other role.
@@ -96,14 +93,11 @@ impl CrashFixture {
     }
 
     fn upload(&mut self, path: &str) -> usize {
-        let source = self.source.to_str().unwrap().to_owned();
-        self.run(&["upload", &source, path], &[0])
+        self.run(&["upload", &self.installation.source(), path], &[0])
     }
 
     fn check(&self, path: &str) {
-        let copy = self.installation.scratch().join("copy");
-        self.installation.run(["download", path, copy.to_str().unwrap()]).ok();
-        assert_eq!(digest_of(Path::new(&copy)), self.digest);
+        self.installation.assert_download(path, &self.digest);
     }
 
     /// Waits until a process has died at the fail point, and restarts it.
@@ -142,7 +136,7 @@ impl CrashFixture {
     /// Flips a bit in every copy of the source's content on the disk of `node`. There may be several, left over from
     /// failed attempts.
     fn damage(&self, node: &str) {
-        let content = std::fs::read(&self.source).unwrap();
+        let content = std::fs::read(self.installation.source()).unwrap();
         let wanted = &content[100_000..100_064];
         let mut damaged = 0;
         let chunks = self.installation.data().join(node).join("data/chunks");
@@ -210,8 +204,7 @@ fn crash_at_seal_or_publish_loses_and_duplicates_nothing() {
 #[ignore = "soak"]
 fn upload_survives_a_death_in_the_middle_of_a_chunk() {
     let mut walk = CrashFixture::with_one_supernode(SMALL_CHUNKS);
-    let source = walk.source.clone();
-    walk.digest = write_generated(&source, 2 * CHUNK + CHUNK / 2, 9);
+    walk.digest = walk.installation.generate(2 * CHUNK + CHUNK / 2, 9);
     for point in ["put.primary.mid", "put.delegate.mid"] {
         walk.arm(Role::Chunkserver, point);
         let path = format!("/admin/file {}", walk.round);
@@ -323,12 +316,12 @@ fn crash_while_abandoning_upload_leaves_nothing_visible() {
         [(Role::Chunkserver, "upload.abandoned", ABANDON_SOON), (Role::Supernode, "session.aborted", ABORT_SOON)]
     {
         let mut walk = CrashFixture::start(&[SMALL_CHUNKS, timers].concat());
-        write_generated(&walk.source, SOURCE_BYTES, 8);
+        walk.installation.generate(SOURCE_BYTES, 8);
         let open_in_cluster = |walk: &CrashFixture| walk.installation.status()?["clusters"][0]["uploads_open"].as_u64();
         for side in ["before", "after"] {
             let point = format!("{transition}:{side}");
             walk.arm(role, &point);
-            let mut upload = PausedUpload::begin(&walk.installation, walk.source.to_str().unwrap(), "/admin/f");
+            let mut upload = PausedUpload::begin(&walk.installation, &walk.installation.source(), "/admin/f");
             if role == Role::Chunkserver {
                 until("the cluster to report the upload", || open_in_cluster(&walk).filter(|open| *open > 0));
             }
@@ -470,8 +463,7 @@ fn death_at_the_report_of_a_damaged_copy_loses_nothing() {
         walk.run(&["heal", "pause"], &[0]);
         let copies = until("the file's copies to be listed", || walk.copies("/admin/kept"));
         walk.damage(&copies[0].0);
-        let copy = walk.installation.scratch().join("copy");
-        let copy = copy.to_str().unwrap().to_owned();
+        let copy = walk.installation.scratch().join("copy").display().to_string();
         let download = ["download", "/admin/kept", copy.as_str()];
         // Readers prefer the first copy, which is the damaged one. While the node with the good copy is down, the
         // download fails with an error that reports the cause.

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use dbfs_tests::{Installation, Shape, digest_of, signal, until, write_generated};
+use dbfs_tests::{Installation, Shape, signal, until};
 use serde_json::Value;
 
 use crate::chain::Chain;
@@ -26,42 +26,34 @@ fn wait_until_suspect(installation: &Installation, name: &str) {
     });
 }
 
-fn check_download(installation: &Installation, path: &str, digest: &str) {
-    let copy = installation.scratch().join("copy");
-    installation.run(["download", path, copy.to_str().unwrap()]).ok();
-    assert_eq!(digest_of(&copy), digest);
-}
-
 #[test]
 fn upload_survives_the_death_of_a_receiving_node() {
     CHAIN.run(|installation| {
-        let source = installation.scratch().join("source");
-        let digest = write_generated(&source, SOURCE_BYTES, 1);
+        let digest = installation.generate(SOURCE_BYTES, 1);
         let victim = installation.follower_of("alpha");
-        let upload = PausedUpload::begin(installation, source.to_str().unwrap(), "/admin/receiver");
+        let upload = PausedUpload::begin(installation, &installation.source(), "/admin/receiver");
         installation.process(&victim).kill();
         wait_until_suspect(installation, &victim);
         let receipt = upload.finish().ok().json();
         assert_eq!(receipt["durability"]["copies"], 2, "with one of three down, writes continue with two copies");
-        check_download(installation, "/admin/receiver", &digest);
+        installation.assert_download("/admin/receiver", &digest);
         // The file is still complete once the killed node is back.
         installation.restart(&victim, &[]);
         installation.wait_until_healthy();
-        check_download(installation, "/admin/receiver", &digest);
+        installation.assert_download("/admin/receiver", &digest);
     });
 }
 
 #[test]
 fn upload_survives_the_death_of_the_cluster_leader() {
     CHAIN.run(|installation| {
-        let source = installation.scratch().join("source");
-        let digest = write_generated(&source, SOURCE_BYTES, 2);
+        let digest = installation.generate(SOURCE_BYTES, 2);
         let leader = installation.leader_of("alpha");
-        let upload = PausedUpload::begin(installation, source.to_str().unwrap(), "/admin/leader");
+        let upload = PausedUpload::begin(installation, &installation.source(), "/admin/leader");
         installation.process(&leader).kill();
         wait_until_suspect(installation, &leader);
         upload.finish().ok();
-        check_download(installation, "/admin/leader", &digest);
+        installation.assert_download("/admin/leader", &digest);
         assert_ne!(installation.leader_of("alpha"), leader);
     });
 }
@@ -69,16 +61,15 @@ fn upload_survives_the_death_of_the_cluster_leader() {
 #[test]
 fn upload_survives_the_death_of_a_supernode() {
     let mut installation = Installation::start_with(Shape::ONE_CLUSTER, SMALL_CHUNKS);
-    let source = installation.scratch().join("source");
-    let digest = write_generated(&source, SOURCE_BYTES, 3);
+    let digest = installation.generate(SOURCE_BYTES, 3);
     let leader = installation.leader_of("names");
-    let upload = PausedUpload::begin(&installation, source.to_str().unwrap(), "/admin/f");
+    let upload = PausedUpload::begin(&installation, &installation.source(), "/admin/f");
     installation.process(&leader).kill();
     upload.finish().ok();
-    check_download(&installation, "/admin/f", &digest);
+    installation.assert_download("/admin/f", &digest);
     installation.restart(&leader, &[]);
     installation.wait_until_healthy();
-    check_download(&installation, "/admin/f", &digest);
+    installation.assert_download("/admin/f", &digest);
 }
 
 #[test]
@@ -86,9 +77,8 @@ fn upload_survives_the_death_of_a_supernode() {
 #[allow(clippy::disallowed_methods, reason = "time that passes is the fault here")]
 fn upload_survives_a_suspension_of_all_processes() {
     let installation = Installation::start_with(Shape::ONE_CLUSTER, SMALL_CHUNKS);
-    let source = installation.scratch().join("source");
-    let digest = write_generated(&source, SOURCE_BYTES, 6);
-    let upload = PausedUpload::begin(&installation, source.to_str().unwrap(), "/admin/f");
+    let digest = installation.generate(SOURCE_BYTES, 6);
+    let upload = PausedUpload::begin(&installation, &installation.source(), "/admin/f");
     // Suspends all processes, as when a laptop is closed.
     let servers = installation.processes.iter().filter_map(|process| process.pid);
     let all: Vec<u32> = servers.chain([upload.child.id()]).collect();
@@ -96,7 +86,7 @@ fn upload_survives_a_suspension_of_all_processes() {
     std::thread::sleep(STANDSTILL);
     all.iter().for_each(|pid| signal(*pid, "CONT"));
     upload.finish().ok();
-    check_download(&installation, "/admin/f", &digest);
+    installation.assert_download("/admin/f", &digest);
     installation.wait_until_healthy();
 }
 
@@ -108,25 +98,22 @@ fn a_client_that_dies_leaves_nothing_visible_and_its_upload_is_abandoned() {
         ("DBFS__CHUNKSERVER__TIMINGS__UPLOAD_SILENCE_MAX", "10s"),
     ];
     let installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, &[SMALL_CHUNKS, &silence].concat());
-    let source = installation.scratch().join("source");
-    let digest = write_generated(&source, SOURCE_BYTES, 4);
-    let mut upload = PausedUpload::begin(&installation, source.to_str().unwrap(), "/admin/f");
+    let digest = installation.generate(SOURCE_BYTES, 4);
+    let mut upload = PausedUpload::begin(&installation, &installation.source(), "/admin/f");
     upload.child.kill().unwrap();
     upload.child.wait().unwrap();
     assert_eq!(installation.run(["stat", "/admin/f"]).code, 3);
     until("the upload to be abandoned", || (installation.status()?["uploads_open"] == 0).then_some(()));
     assert_eq!(installation.run(["stat", "/admin/f"]).code, 3);
-    installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();
-    check_download(&installation, "/admin/f", &digest);
+    installation.run(["upload", &installation.source(), "/admin/f"]).ok();
+    installation.assert_download("/admin/f", &digest);
 }
 
 #[test]
 #[ignore = "soak"]
 fn an_emptied_disk_is_a_new_node_and_the_old_one_is_retired() {
     let mut installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, DEAD_SOON);
-    let source = installation.scratch().join("source");
-    let digest = write_generated(&source, 3 << 20, 5);
-    installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();
+    let digest = installation.upload("/admin/f", 3 << 20, 5);
     installation.wipe("alpha-3");
     let before = ids(&installation);
     installation.restart("alpha-3", &[]);
@@ -134,7 +121,7 @@ fn an_emptied_disk_is_a_new_node_and_the_old_one_is_retired() {
         let new: Vec<u64> = ids(&installation).into_iter().filter(|id| !before.contains(id)).collect();
         (new.len() == 1).then_some(())
     });
-    check_download(&installation, "/admin/f", &digest);
+    installation.assert_download("/admin/f", &digest);
     until("the old node id to be retired", || (retire_dead_nodes(&installation) == 1).then_some(()));
     // The new node becomes a voter now, long before a silent voter would be replaced automatically.
     installation.wait_until_healthy();
@@ -144,9 +131,7 @@ fn an_emptied_disk_is_a_new_node_and_the_old_one_is_retired() {
 #[test]
 fn members_with_damaged_databases_fetch_them_from_the_others() {
     let mut installation = Installation::start(Shape::ONE_CLUSTER);
-    let source = installation.scratch().join("source");
-    let digest = write_generated(&source, 3 << 20, 6);
-    installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();
+    let digest = installation.upload("/admin/f", 3 << 20, 6);
     let before = ids(&installation);
     let node = &installation.follower_of("alpha");
     let supernode = &installation.follower_of("names");
@@ -165,7 +150,7 @@ fn members_with_damaged_databases_fetch_them_from_the_others() {
     });
     installation.wait_until_healthy();
     assert_eq!(ids(&installation), before, "the nodes keep their ids");
-    check_download(&installation, "/admin/f", &digest);
+    installation.assert_download("/admin/f", &digest);
 }
 
 /// Retires all dead nodes, which are the old identities of machines that lost their disks. Returns how many were

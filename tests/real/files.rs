@@ -59,23 +59,21 @@ fn check_low_open_file_limit(user: &Tenant) {
 fn files_keep_their_chunk_size_when_the_setting_changes() {
     const DEFAULT_CHUNK: u64 = 1 << 20;
     let mut installation = Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 3 });
-    let (source, copy) = (installation.scratch().join("source"), installation.scratch().join("copy"));
     let mut files = Vec::new();
     for (chunk_bytes, setting) in [(DEFAULT_CHUNK, None), (BLOCK, Some("64KiB"))] {
         if let Some(setting) = setting {
             installation.restart("supernode-1", &[("DBFS__SUPERNODE__LIMITS__CHUNK_BYTES", setting)]);
             installation.leader_of("alpha");
         }
-        let (path, digest) = (format!("/admin/{chunk_bytes}"), write_generated(&source, chunk_bytes + 1, 1));
-        installation.run(["upload", source.to_str().unwrap(), &path]).ok();
+        let path = format!("/admin/{chunk_bytes}");
+        let digest = installation.upload(&path, chunk_bytes + 1, 1);
         files.push((path, digest, chunk_bytes));
     }
     for (path, digest, chunk_bytes) in files {
         let placement = installation.run(["placement", "--json", &path]).ok().json();
         assert_eq!(placement["chunk_bytes"], chunk_bytes);
         assert_eq!(placement["chunks"].as_array().unwrap().len(), 2);
-        installation.run(["download", &path, copy.to_str().unwrap()]).ok();
-        assert_eq!(digest_of(&copy), digest, "{path}");
+        installation.assert_download(&path, &digest);
     }
 }
 

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use dbfs_tests::{Installation, Ran, Shape, digest_of, skip, until, write_generated};
+use dbfs_tests::{Installation, Ran, Shape, skip, until};
 
 use crate::paused_upload::nodes;
 
@@ -67,19 +67,14 @@ fn a_full_disk_takes_no_chunks_until_there_is_room() {
     let Some(disk) = SmallDisk::mount_for_node(&mut installation, "alpha-3") else {
         return;
     };
-    let source = installation.scratch().join("source");
-    let digest = write_generated(&source, 5 << 20, 1);
-    let upload = |path: &str| drop(installation.run(["upload", source.to_str().unwrap(), path]).ok());
+    let digest = installation.generate(5 << 20, 1);
+    let upload = |path: &str| drop(installation.run(["upload", &installation.source(), path]).ok());
     let copies = || {
         let nodes = nodes(&installation)?;
         nodes.iter().find(|node| node["name"] == "alpha-3")?["copies"].as_u64()
     };
     // A disk this small gets about one chunk in 30.
-    let many = installation.scratch().join("many");
-    std::fs::create_dir(&many).unwrap();
-    for number in 0..32 {
-        write_generated(&many.join(number.to_string()), 40_000, number);
-    }
+    let many = installation.generate_directory("many", 32, |_| 40_000);
     let upload_many = || drop(installation.run(["upload", "-r", many.to_str().unwrap(), "/admin/many"]).ok());
     until("the small disk to have a copy", || {
         upload_many();
@@ -110,9 +105,7 @@ fn a_full_disk_takes_no_chunks_until_there_is_room() {
         upload_many();
         (copies() > before).then_some(())
     });
-    let back = installation.scratch().join("back");
-    installation.run(["download", "/admin/1", back.to_str().unwrap()]).ok();
-    assert_eq!(digest_of(&back), digest);
+    installation.assert_download("/admin/1", &digest);
 }
 
 #[test]
@@ -146,11 +139,7 @@ fn deleting_small_files_frees_a_full_metadata_disk() {
     };
     let data = disk.path();
 
-    let source = installation.scratch().join("source");
-    std::fs::create_dir(&source).unwrap();
-    for number in 0..250 {
-        write_generated(&source.join(number.to_string()), 16_000, number);
-    }
+    let source = installation.generate_directory("source", 250, |_| 16_000);
     let upload = |to: &str| installation.run(["upload", "-r", source.to_str().unwrap(), to]);
     // Filling the disk takes minutes on a busy machine, so this loop is limited by size instead of by a timeout.
     let mut round = (1..=25).find(|round| upload(&format!("/admin/small/{round}")).err.contains("E_NO_SPACE")).unwrap();

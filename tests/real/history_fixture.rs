@@ -127,8 +127,7 @@ pub(crate) fn check(installation: &Installation) {
     let Ok(ids) = std::fs::read_to_string(installation.data().join(IDS_FILE)) else { return };
     let copy = installation.scratch().join("copy");
     for (path, digest) in current() {
-        installation.run(["download", &path, copy.to_str().unwrap()]).ok();
-        assert_eq!(digest_of(&copy), digest, "{path}");
+        installation.assert_download(&path, &digest);
     }
     let listed = tokio::runtime::Runtime::new().unwrap().block_on(async {
         let client = connect(installation).await;

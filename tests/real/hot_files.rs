@@ -2,7 +2,7 @@
 
 use client::download::{DownloadOptions, Sink};
 use common::time::Clock;
-use dbfs_tests::{Installation, Shape, until, write_generated};
+use dbfs_tests::{Installation, Shape, until};
 
 use crate::clients::connect;
 use crate::repair::holders;
@@ -18,10 +18,9 @@ const SOON: [(&str, &str); 4] = [
 #[ignore = "soak"]
 async fn a_hot_file_has_further_copies_until_it_is_cold() {
     let installation = Installation::start_with(Shape { supernodes: 1, clusters: 1, nodes: 4 }, &SOON);
-    let source = installation.scratch().join("source");
-    write_generated(&source, (1 << 20) + 50_000, 1);
+    installation.generate((1 << 20) + 50_000, 1);
     for path in ["/admin/hot", "/admin/cold"] {
-        installation.run(["upload", source.to_str().unwrap(), path]).ok();
+        installation.run(["upload", &installation.source(), path]).ok();
     }
     let (client, clock) = (connect(&installation).await, Clock::real());
     let begun = clock.now();

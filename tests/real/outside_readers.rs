@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use dbfs_tests::{Installation, Shape, digest_of, until, write_generated};
+use dbfs_tests::{Installation, Shape, until};
 use rusqlite::{Connection, ErrorCode};
 use walkdir::WalkDir;
 
@@ -20,10 +20,8 @@ fn count_tables(database: &Path) -> rusqlite::Result<u32> {
 
 /// Returns the path and the digest of the file.
 fn upload(installation: &Installation, seed: u64) -> (String, String) {
-    let source = installation.scratch().join("source");
-    let digest = write_generated(&source, 20_000, seed);
     let path = format!("/admin/{seed}");
-    installation.run(["upload", source.to_str().unwrap(), &path]).ok();
+    let digest = installation.upload(&path, 20_000, seed);
     (path, digest)
 }
 
@@ -47,9 +45,7 @@ fn reader_is_refused_beside_a_server_and_harmless_after_a_crash() {
     }
     installation.restart("supernode-1", &[]);
     installation.restart("alpha-1", &[]);
-    let copy = installation.scratch().join("copy");
     for (path, digest) in files {
-        until("a download", || installation.try_run(["download", &path, copy.to_str().unwrap()]));
-        assert_eq!(digest_of(&copy), digest, "{path}");
+        installation.wait_for_download(&path, &digest);
     }
 }

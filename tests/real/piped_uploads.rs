@@ -4,7 +4,7 @@ use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use dbfs_tests::{Installation, Ran, Shape, until, write_generated};
+use dbfs_tests::{Installation, Ran, Shape, until};
 
 use crate::placement::set_capacity;
 
@@ -30,12 +30,11 @@ fn short_streams_fit_the_reported_room_and_leave_nothing_allocated() {
     }
     let room = |status: &serde_json::Value| status["space"]["room_bytes"].as_u64().unwrap_or(0);
     until("the room of the small disks", || installation.status().filter(|it| (24..64).contains(&(room(it) / MIB))));
-    let source = installation.scratch().join("source");
-    write_generated(&source, 2 * MIB, 1);
+    installation.generate(2 * MIB, 1);
 
     let uploads = Vec::from_iter((0..8).map(|number| {
         let mut command = installation.command();
-        command.args(["upload", "-", &format!("/admin/{number}")]).stdin(File::open(&source).unwrap());
+        command.args(["upload", "-", &format!("/admin/{number}")]).stdin(File::open(installation.source()).unwrap());
         std::thread::spawn(move || Ran::of(&mut command))
     }));
 

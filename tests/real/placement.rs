@@ -1,16 +1,15 @@
 //! Parallel uploads use both clusters; a full cluster gets no new files.
 
-use dbfs_tests::{Installation, Ran, Shape, until, write_generated};
+use dbfs_tests::{Installation, Ran, Shape, until};
 
 #[test]
 fn ten_clients_at_once_use_both_clusters() {
     let installation = Installation::with_one_supernode(Shape::FULL, &[]);
-    let source = installation.scratch().join("source");
-    let digest = write_generated(&source, 5 << 20, 1);
+    let digest = installation.generate(5 << 20, 1);
     let children: Vec<_> = (0..10)
         .map(|at| {
             let path = format!("/admin/file {at}");
-            installation.command().args(["upload", "--json", source.to_str().unwrap(), &path]).spawn().unwrap()
+            installation.command().args(["upload", "--json", &installation.source(), &path]).spawn().unwrap()
         })
         .collect();
     let mut by_cluster = std::collections::BTreeMap::<String, u32>::new();
@@ -28,9 +27,8 @@ fn ten_clients_at_once_use_both_clusters() {
 fn full_cluster_gets_no_new_files_and_full_installation_refuses_uploads() {
     // Each disk has a 256 MiB reserve that chunks never use, so a capacity of 300 MiB leaves no room for a chunk.
     let mut installation = Installation::with_one_supernode(Shape::FULL, &[]);
-    let source = installation.scratch().join("source");
-    write_generated(&source, 3 << 20, 2);
-    let source = source.to_str().unwrap().to_owned();
+    installation.generate(3 << 20, 2);
+    let source = installation.source();
     installation.run(["upload", &source, "/admin/early"]).ok();
 
     limit_capacity(&mut installation, "alpha", "300MiB");

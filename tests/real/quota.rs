@@ -9,7 +9,7 @@ use common::net::Network;
 use common::random::Random;
 use common::time::Clock;
 use common::tls::Role;
-use dbfs_tests::{Installation, Shape, eventually, until, write_generated};
+use dbfs_tests::{Installation, Shape, eventually, until};
 use proto::bulk::blocks;
 use proto::bulk::dial::{Dialer, Target};
 use proto::bulk::error::Error;
@@ -192,9 +192,8 @@ async fn quota_limits_disk_usage() {
     let shape = Shape { supernodes: 1, clusters: 1, nodes: 3 };
     let installation = Arc::new(Installation::start_with(shape, &[&TIMINGS, SMALL_ALLOWANCE].concat()));
     let mut hostile = HostileClient::new(&installation).await;
-    let source = installation.scratch().join("source");
-    write_generated(&source, NORMAL_BYTES, 1);
-    let source = source.to_str().unwrap().to_owned();
+    installation.generate(NORMAL_BYTES, 1);
+    let source = installation.source();
     let mut expected = used_bytes(&installation) + OVERHEAD;
 
     for strategy in [Strategy::Aborts, Strategy::PublishesAndDeletes, Strategy::IsRefused, Strategy::NeverEnds] {

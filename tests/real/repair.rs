@@ -5,8 +5,9 @@ use std::io::{BufReader, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use dbfs_tests::{Installation, Shape, digest_of, until, write_generated};
+use dbfs_tests::{Installation, Shape, digest_of, until};
 use serde_json::Value;
+use walkdir::WalkDir;
 
 use crate::paused_upload::nodes;
 use crate::settings::{CHUNK, DEAD_SOON, DROP_SOON, Overrides, SCRUB_SOON, SMALL_CHUNKS, SMALL_SEGMENTS};
@@ -43,11 +44,7 @@ fn outage_suspends_repair_until_an_administrator_forces_it() {
         Shape { supernodes: 1, clusters: 1, nodes: 5 },
         &[SMALL_CHUNKS, SMALL_SEGMENTS, DEAD_SOON].concat(),
     );
-    let files = installation.scratch().join("files");
-    std::fs::create_dir(&files).unwrap();
-    for number in 0..40 {
-        write_generated(&files.join(number.to_string()), 40_000, number);
-    }
+    let files = installation.generate_directory("files", 40, |_| 40_000);
     installation.run(["upload", "-r", files.to_str().unwrap(), "/admin/files"]).ok();
     let (leader, all) = (installation.leader_of("alpha"), until("the nodes", || nodes(&installation)));
     let mut others: Vec<&Value> = all.iter().filter(|node| node["name"] != leader.as_str()).collect();
@@ -77,14 +74,8 @@ fn outage_suspends_repair_until_an_administrator_forces_it() {
 #[test]
 fn chunks_of_a_dead_node_are_repaired_and_surplus_is_dropped_on_its_return() {
     let mut installation = start(Shape::ONE_CLUSTER, &[DEAD_SOON, DROP_SOON]);
-    let source = installation.scratch().join("source");
-    let digest = write_generated(&source, 3 * CHUNK + 1, 1);
-    let small = installation.scratch().join("small");
-    std::fs::create_dir(&small).unwrap();
-    for number in 0..200 {
-        write_generated(&small.join(number.to_string()), 1 + number * 997, number);
-    }
-    installation.run(["upload", source.to_str().unwrap(), "/admin/large"]).ok();
+    let small = installation.generate_directory("small", 200, |number| 1 + number * 997);
+    let digest = installation.upload("/admin/large", 3 * CHUNK + 1, 1);
     installation.run(["upload", "-r", small.to_str().unwrap(), "/admin/small"]).ok();
     let victim = &installation.follower_of("alpha");
     installation.process(victim).kill();
@@ -94,9 +85,7 @@ fn chunks_of_a_dead_node_are_repaired_and_surplus_is_dropped_on_its_return() {
         (victim["state"] == "dead" && cluster["under_replicated_chunks"] == 0).then_some(())
     });
     wait_for_two_copies(&installation, "/admin/large", victim);
-    let back = installation.scratch().join("back");
-    installation.run(["download", "/admin/large", back.to_str().unwrap()]).ok();
-    assert_eq!(digest_of(&back), digest);
+    installation.assert_download("/admin/large", &digest);
 
     installation.restart(victim, &[]);
     installation.wait_until_healthy();
@@ -113,19 +102,15 @@ fn chunks_of_a_dead_node_are_repaired_and_surplus_is_dropped_on_its_return() {
 #[test]
 fn surplus_replica_repairs_the_remaining_ones_before_it_is_dropped() {
     let mut installation = start(Shape::ONE_CLUSTER, &[]);
-    let source = installation.scratch().join("source");
-    let digest = write_generated(&source, 200_000, 1);
     installation.run(["bucket", "set", "admin", "--copies", "3"]).ok();
-    installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();
+    let digest = installation.upload("/admin/f", 200_000, 1);
     let names = until("three replicas", || holders(&installation, "/admin/f")?.pop().filter(|names| names.len() == 3));
     for node in &names[1..] {
-        damage(&installation, node, &std::fs::read(&source).unwrap()[..4096]);
+        damage(&installation, node, &std::fs::read(installation.source()).unwrap()[..4096]);
     }
     installation.run(["node", "drain", "--wait", &names[0]]).ok();
     installation.process(&names[0]).kill();
-    let back = installation.scratch().join("back");
-    installation.run(["download", "/admin/f", back.to_str().unwrap()]).ok();
-    assert_eq!(digest_of(&back), digest);
+    installation.assert_download("/admin/f", &digest);
 }
 
 /// The node comes back while its chunks are being copied.
@@ -133,9 +118,7 @@ fn surplus_replica_repairs_the_remaining_ones_before_it_is_dropped() {
 #[ignore = "soak"]
 fn a_node_returns_while_it_is_replaced() {
     let mut installation = start(Shape::ONE_CLUSTER, &[DEAD_SOON, DROP_SOON]);
-    let source = installation.scratch().join("source");
-    let digest = write_generated(&source, 12 * CHUNK, 5);
-    installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();
+    let digest = installation.upload("/admin/f", 12 * CHUNK, 5);
     let leader = installation.leader_of("alpha");
     let victim =
         &holders(&installation, "/admin/f").unwrap().concat().into_iter().find(|name| *name != leader).unwrap();
@@ -147,18 +130,15 @@ fn a_node_returns_while_it_is_replaced() {
     installation.restart(victim, &[]);
     installation.wait_until_healthy();
     wait_for_two_copies(&installation, "/admin/f", "");
-    let back = installation.scratch().join("back");
-    installation.run(["download", "/admin/f", back.to_str().unwrap()]).ok();
-    assert_eq!(digest_of(&back), digest);
+    installation.assert_download("/admin/f", &digest);
 }
 
 /// The only copy of a file is on a node that is down.
 #[test]
 fn unreadable_files_are_listed() {
     let mut installation = start(Shape::ONE_CLUSTER, &[DEAD_SOON]);
-    let source = installation.scratch().join("source");
-    write_generated(&source, 300_000, 9);
-    let source = source.to_str().unwrap();
+    installation.generate(300_000, 9);
+    let source = &installation.source();
     installation.run(["upload", source, "/admin/safe"]).ok();
     installation.run(["bucket", "set", "admin", "--copies", "1"]).ok();
     let leader = installation.leader_of("alpha");
@@ -193,9 +173,7 @@ fn a_file_with_three_copies_outlives_two_nodes() {
     let mut installation = start(Shape::ONE_CLUSTER, &[]);
     let set = installation.run(["bucket", "set", "admin", "--copies", "3"]).ok();
     assert!(set.out.contains("3 copies of each file that is uploaded from now on"), "{}", set.out);
-    let source = installation.scratch().join("source");
-    let digest = write_generated(&source, CHUNK + CHUNK / 8, 3);
-    installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();
+    let digest = installation.upload("/admin/f", CHUNK + CHUNK / 8, 3);
     until("three copies of each chunk", || {
         let holders = holders(&installation, "/admin/f")?;
         holders.iter().all(|nodes| nodes.len() == 3).then_some(())
@@ -203,24 +181,13 @@ fn a_file_with_three_copies_outlives_two_nodes() {
     for victim in ["alpha-1", "alpha-3"] {
         installation.process(victim).kill();
     }
-    let back = installation.scratch().join("back");
-    installation.run(["download", "/admin/f", back.to_str().unwrap()]).ok();
-    assert_eq!(digest_of(&back), digest);
+    installation.assert_download("/admin/f", &digest);
 }
 
 /// Searches the files below `directory` for the bytes of `page`. Returns the file and the offset.
 pub(crate) fn find(directory: &Path, page: &[u8]) -> Option<(PathBuf, u64)> {
-    let mut directories = vec![directory.to_owned()];
-    while let Some(next) = directories.pop() {
-        for entry in std::fs::read_dir(next).unwrap().map(|entry| entry.unwrap().path()) {
-            if entry.is_dir() {
-                directories.push(entry);
-            } else if let Some(at) = position(&entry, page) {
-                return Some((entry, at));
-            }
-        }
-    }
-    None
+    let mut files = WalkDir::new(directory).into_iter().flatten().filter(|entry| entry.file_type().is_file());
+    files.find_map(|file| position(file.path(), page).map(|at| (file.into_path(), at)))
 }
 
 /// Only page-aligned offsets are searched, because the payloads of large records are page-aligned.
@@ -269,11 +236,8 @@ fn missing_copies_reported_by_readers_are_repaired() {
     let patient =
         &[("DBFS__CHUNKSERVER__TIMINGS__INVENTORY_DELAY", "2h"), ("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "2m")];
     let mut installation = start(Shape::ONE_CLUSTER, &[DROP_SOON, patient]);
-    let (source, back) = (installation.scratch().join("source"), installation.scratch().join("back"));
-    std::fs::create_dir(&source).unwrap();
-    for number in 0..16 {
-        write_generated(&source.join(number.to_string()), 1 << 20, number);
-    }
+    let source = installation.generate_directory("source", 16, |_| 1 << 20);
+    let back = installation.scratch().join("back");
     installation.run(["upload", "-r", source.to_str().unwrap(), "/admin/d"]).ok();
     let leader = installation.leader_of("alpha");
     let of_file = |number| holders(&installation, &format!("/admin/d/{number}")).unwrap()[0][0].clone();
@@ -295,8 +259,7 @@ fn missing_copies_reported_by_readers_are_repaired() {
     });
     for file in missed {
         let name = Path::new(file["path"].as_str().unwrap()).file_name().unwrap().to_owned();
-        let mut page = vec![0; 4096];
-        File::open(source.join(&name)).unwrap().read_exact(&mut page).unwrap();
+        let page = std::fs::read(source.join(&name)).unwrap()[..4096].to_vec();
         until(&format!("two copies of {name:?}"), || {
             let nodes = ["alpha-1", "alpha-2", "alpha-3"].map(|node| installation.data().join(node));
             let copies = nodes.iter().filter(|node| find(node, &page).is_some()).count();
@@ -311,21 +274,15 @@ fn missing_copies_reported_by_readers_are_repaired() {
 #[ignore = "soak"]
 fn a_damaged_copy_is_replaced() {
     let installation = start(Shape::ONE_CLUSTER, &[DROP_SOON]);
-    let source = installation.scratch().join("source");
-    let digest = write_generated(&source, 3 << 20, 7);
-    installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();
-    let mut page = vec![0; 4096];
-    File::open(&source).unwrap().read_exact(&mut page).unwrap();
-    let back = installation.scratch().join("back");
+    let digest = installation.upload("/admin/f", 3 << 20, 7);
+    let page = std::fs::read(installation.source()).unwrap()[..4096].to_vec();
     for _ in 0..2 {
         wait_for_two_copies(&installation, "/admin/f", "");
         let node = holders(&installation, "/admin/f").unwrap()[0][0].clone();
         let damaged = damage(&installation, &node, &page);
         // A hedged read may use the other copy, so repeat until a read finds the damage.
         until(&format!("the damaged copy on {node} to be replaced"), || {
-            installation.run(["download", "/admin/f", back.to_str().unwrap()]).ok();
-            assert_eq!(digest_of(&back), digest);
-            std::fs::remove_file(&back).unwrap();
+            installation.assert_download("/admin/f", &digest);
             find(&installation.data().join(&node), &damaged).is_none().then_some(())
         });
     }
@@ -336,11 +293,8 @@ fn a_damaged_copy_is_replaced() {
 #[test]
 fn scrubbing_finds_and_replaces_unread_corruption() {
     let installation = start(Shape::ONE_CLUSTER, &[DROP_SOON, SCRUB_SOON]);
-    let source = installation.scratch().join("source");
-    write_generated(&source, 3 << 20, 8);
-    installation.run(["upload", source.to_str().unwrap(), "/admin/f"]).ok();
-    let mut page = vec![0; 4096];
-    File::open(&source).unwrap().read_exact(&mut page).unwrap();
+    installation.upload("/admin/f", 3 << 20, 8);
+    let page = std::fs::read(installation.source()).unwrap()[..4096].to_vec();
     let node = holders(&installation, "/admin/f").unwrap()[0][0].clone();
     let damaged = damage(&installation, &node, &page);
     until("the damaged copy to be replaced", || {

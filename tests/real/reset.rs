@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use dbfs_tests::{Installation, Shape, digest_of, until, write_generated};
+use dbfs_tests::{Installation, Shape, until};
 use serde_json::Value;
 
 use crate::paused_upload::nodes;
@@ -33,15 +33,6 @@ fn reset(installation: &Installation, name: &str, more: &[&str]) -> dbfs_tests::
     installation.run(arguments.into_iter().chain(more.iter().copied()))
 }
 
-fn check_files(installation: &Installation, digests: &[String]) {
-    let back = installation.scratch().join("back");
-    for (number, digest) in digests.iter().enumerate() {
-        installation.run(["download", &format!("/admin/{number}"), back.to_str().unwrap()]).ok();
-        assert_eq!(digest_of(&back), *digest, "{number}");
-        std::fs::remove_file(&back).unwrap();
-    }
-}
-
 /// Waits until the status reports `copies` copies in total, and returns the status of the node `name`.
 fn wait_for_copy_count(installation: &Installation, copies: u64, name: &str) -> Value {
     until("all copies to be counted", || {
@@ -62,14 +53,8 @@ fn wait_until_back(installation: &Installation, name: &str, before: &Value) {
 #[test]
 fn a_node_that_has_lost_its_metadata_keeps_its_chunks() {
     let mut installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, &PATIENT);
-    let source = installation.scratch().join("source");
-    let digests: Vec<String> = (0..8)
-        .map(|number| {
-            let digest = write_generated(&source, 1 << 20, number);
-            installation.run(["upload", source.to_str().unwrap(), &format!("/admin/{number}")]).ok();
-            digest
-        })
-        .collect();
+    let upload = |number| installation.upload(&format!("/admin/{number}"), 1 << 20, number);
+    let digests: Vec<String> = (0..8).map(upload).collect();
     installation.wait_until_healthy();
     let leader = installation.leader_of("alpha");
     let victim = ["alpha-1", "alpha-2", "alpha-3"].into_iter().find(|name| *name != leader).unwrap();
@@ -94,7 +79,9 @@ fn a_node_that_has_lost_its_metadata_keeps_its_chunks() {
     installation.process(other).kill();
     std::fs::remove_dir_all(chunks).unwrap();
     installation.restart(other, &[]);
-    check_files(&installation, &digests);
+    for (number, digest) in digests.iter().enumerate() {
+        installation.assert_download(&format!("/admin/{number}"), digest);
+    }
 }
 
 /// The node's key is lost too, so an administrator must accept the new one.
@@ -102,9 +89,7 @@ fn a_node_that_has_lost_its_metadata_keeps_its_chunks() {
 #[ignore = "soak"]
 fn a_node_that_has_lost_its_key_needs_an_administrator() {
     let mut installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, &PATIENT);
-    let source = installation.scratch().join("source");
-    let digest = write_generated(&source, 1 << 20, 1);
-    installation.run(["upload", source.to_str().unwrap(), "/admin/0"]).ok();
+    let digest = installation.upload("/admin/0", 1 << 20, 1);
     installation.wait_until_healthy();
     let victim = &installation.follower_of("alpha");
     let before = wait_for_copy_count(&installation, 2, victim);
@@ -124,7 +109,7 @@ fn a_node_that_has_lost_its_key_needs_an_administrator() {
     reset(&installation, victim, &[]).ok();
     installation.restart(victim, &[]);
     wait_until_back(&installation, victim, &before);
-    check_files(&installation, &[digest]);
+    installation.assert_download("/admin/0", &digest);
 }
 
 /// The whole cluster is down, and a single node cannot recreate it.

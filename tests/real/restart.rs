@@ -13,15 +13,14 @@ use crate::settings::SMALL_CHUNKS;
 #[test]
 fn acknowledged_files_survive_a_crash_of_all_processes() {
     let mut installation = Installation::start_with(Shape::FULL, SMALL_CHUNKS);
-    let source = installation.scratch().join("source");
     let big = installation.scratch().join("big");
     write_generated(&big, SOURCE_BYTES, 99);
     let mut digests = Vec::new();
     for round in 0..4_u64 {
         for file in 0..5_u64 {
             let name = format!("round {round}/file {file}");
-            let digest = write_generated(&source, (file * 3_000_001) >> (2 * file), round * 10 + file);
-            installation.run(["upload", source.to_str().unwrap(), &format!("/admin/kept/{name}")]).ok();
+            let bytes = (file * 3_000_001) >> (2 * file);
+            let digest = installation.upload(&format!("/admin/kept/{name}"), bytes, round * 10 + file);
             digests.push((name, digest));
         }
         // An upload that was in flight must not reappear as half a file.
@@ -46,9 +45,7 @@ fn acknowledged_files_survive_a_crash_of_all_processes() {
 #[ignore = "soak"]
 fn an_installation_moves_to_other_addresses_all_at_once() {
     let mut installation = Installation::start(Shape::ONE_CLUSTER);
-    let source = installation.scratch().join("source");
-    let digest = write_generated(&source, 3 << 20, 3);
-    installation.run(["upload", source.to_str().unwrap(), "/admin/kept"]).ok();
+    let digest = installation.upload("/admin/kept", 3 << 20, 3);
     installation.kill_all();
     let data = installation.data();
     move_to_own_ports(&data);
@@ -56,10 +53,8 @@ fn an_installation_moves_to_other_addresses_all_at_once() {
     installation.run(["up", "--detach", "--data", data.to_str().unwrap()]).ok();
     installation.adopt();
     installation.wait_until_healthy();
-    let copy = installation.scratch().join("copy");
-    installation.run(["download", "/admin/kept", copy.to_str().unwrap()]).ok();
-    assert_eq!(digest_of(&copy), digest);
-    installation.run(["upload", source.to_str().unwrap(), "/admin/new"]).ok();
+    installation.assert_download("/admin/kept", &digest);
+    installation.run(["upload", &installation.source(), "/admin/new"]).ok();
 }
 
 /// Moves the stopped installation in the directory `data` to ports that no other test uses.
@@ -164,9 +159,7 @@ fn start_in_order(installation: &mut Installation, round: u64) {
 #[test]
 fn up_restarts_an_existing_installation_and_down_stops_it() {
     let mut installation = Installation::start(Shape::ONE_CLUSTER);
-    let source = installation.scratch().join("source");
-    let digest = write_generated(&source, 70_000, 3);
-    installation.run(["upload", source.to_str().unwrap(), "/admin/kept"]).ok();
+    let digest = installation.upload("/admin/kept", 70_000, 3);
     let data = installation.data();
     assert_private_permissions(&data);
     let data = data.to_str().unwrap();

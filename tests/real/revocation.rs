@@ -8,7 +8,7 @@ use common::ids::{AttemptId, ClusterId, NodeId};
 use common::net::Network;
 use common::time::Clock;
 use common::tls::Role;
-use dbfs_tests::{Installation, Process, Role as ProcessRole, Shape, eventually, transient, until, write_generated};
+use dbfs_tests::{Installation, Process, Role as ProcessRole, Shape, eventually, transient, until};
 use proto::bulk::dial::{Dialer, Target};
 use proto::bulk::frame::DATA_BYTES_MAX;
 use proto::bulk::message::GetRequest;
@@ -194,11 +194,10 @@ fn add_users(installation: &Installation, source: &str, users: &[&str]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_login_that_has_ended_is_refused_everywhere() {
     let mut installation = Installation::start(Shape::ONE_CLUSTER);
-    let source = installation.scratch().join("source");
-    let source = source.to_str().unwrap().to_owned();
-    write_generated(source.as_ref(), CHUNKED, 1);
+    let source = installation.source();
+    installation.generate(CHUNKED, 1);
     add_users(&installation, &source, &["changed", "left"]);
-    write_generated(source.as_ref(), LARGE, 1);
+    installation.generate(LARGE, 1);
     add_users(&installation, &source, &["disabled"]);
 
     let disabled = LoginCredentials::acquire(&installation, "disabled").await;

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
-use dbfs_tests::{Installation, Shape, dbfs_binary, digest_of, until, write_generated};
+use dbfs_tests::{Installation, Shape, dbfs_binary, until, write_generated};
 
 use crate::kv::redis::writer::keep_writing;
 use crate::kv::setup::{create_key, create_store, resp_addresses};
@@ -55,9 +55,7 @@ fn rolling_upgrade_succeeds_under_load() {
     });
     assert!(rounds.iter().all(|rounds| *rounds > 0), "{rounds:?}");
     for (path, digest) in kept {
-        let copy = installation.scratch().join("copy");
-        installation.run(["download", &path, copy.to_str().unwrap()]).ok();
-        assert_eq!(digest_of(&copy), digest, "{path}");
+        installation.assert_download(&path, &digest);
     }
     ann.iter().for_each(check_private_access);
     check_sharing(&admin, &ann[1]);

@@ -1,16 +1,13 @@
 //! In this test, the supernode that founded the names group loses its data, and founds a second group at the same
 //! address.
 
-use dbfs_tests::{Installation, Shape, digest_of, until, write_generated};
+use dbfs_tests::{Installation, Shape, until};
 
 #[test]
 #[ignore = "soak"]
 fn a_cluster_refuses_a_second_names_group_and_keeps_working() {
     let mut installation = Installation::start(Shape { supernodes: 3, clusters: 1, nodes: 1 });
-    let file = |name: &str| installation.scratch().join(name).to_str().unwrap().to_owned();
-    let (source, back) = (file("source"), file("back"));
-    let digest = write_generated(source.as_ref(), 100_000, 1);
-    installation.run(["upload", &source, "/admin/before"]).ok();
+    let digest = installation.upload("/admin/before", 100_000, 1);
     let log = installation.process("alpha-1").log.clone();
     let logged = |text: &str| std::fs::read_to_string(&log).unwrap().contains(text).then_some(());
     until("the cluster to be bound to the names group", || logged("now belongs to this names group"));
@@ -28,7 +25,6 @@ fn a_cluster_refuses_a_second_names_group_and_keeps_working() {
     let doctor = installation.run(["doctor"]);
     assert!(doctor.out.contains("another names group"), "{doctor:?}");
 
-    until("an upload", || installation.try_run(["upload", &source, "/admin/after"]));
-    installation.run(["download", "/admin/before", &back]).ok();
-    assert_eq!(digest_of(back.as_ref()), digest);
+    until("an upload", || installation.try_run(["upload", &installation.source(), "/admin/after"]));
+    installation.assert_download("/admin/before", &digest);
 }

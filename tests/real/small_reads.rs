@@ -2,7 +2,7 @@
 
 use client::Client;
 use client::download::{DownloadOptions, Sink};
-use dbfs_tests::{Installation, Shape, digest_of, eventually, signal, write_generated};
+use dbfs_tests::{Installation, Shape, digest_of, eventually, signal};
 
 use crate::clients::connect;
 use crate::repair::damage;
@@ -20,20 +20,18 @@ async fn read(installation: &Installation, client: &Client) {
 
 /// Replaces the file until `node` serves it without a manifest. Returns its content.
 async fn store_at(installation: &Installation, client: &Client, node: &str, seed: &mut u64) -> Vec<u8> {
-    let source = installation.scratch().join("source");
     let manifests = || NODES.map(|node| installation.metric_with(node, "dbfs_requests_total", "GetManifest"));
     let gets = || installation.metric(node, "dbfs_data_gets_total");
     eventually("a read without a manifest", async || {
         *seed += 1;
-        write_generated(&source, 200_000, *seed);
-        installation.run(["upload", source.to_str().unwrap(), PATH]).ok();
+        installation.upload(PATH, 200_000, *seed);
         let manifests_before = manifests();
         let gets_before = gets();
         read(installation, client).await;
         manifests() == manifests_before && gets() > gets_before
     })
     .await;
-    std::fs::read(&source).unwrap()
+    std::fs::read(installation.source()).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -31,12 +31,12 @@ pub(crate) fn space_of(installation: &Installation) -> Option<Value> {
 }
 
 /// Uploads `source` while the node that has the room for its second replica is silent.
-fn upload_during_a_pause(installation: &mut Installation, node: &str, source: &str, path: &str) {
+fn upload_during_a_pause(installation: &mut Installation, node: &str, path: &str) {
     let pid = installation.process(node).pid.unwrap();
     signal(pid, "STOP");
     until("the room to vanish", || installation.status().filter(|status| status["space"]["room_bytes"] == 0));
     let mut command = installation.command();
-    command.args(["upload", source, path]).env("DBFS_LOG", "debug").stderr(Stdio::piped());
+    command.args(["upload", &installation.source(), path]).env("DBFS_LOG", "debug").stderr(Stdio::piped());
     let mut upload = command.spawn().unwrap();
     let mut log = BufReader::new(upload.stderr.take().unwrap()).lines().map(Result::unwrap);
     let has_waited = log.any(|line| line.contains("attempt failed") && line.contains("not answering"));
@@ -52,15 +52,14 @@ fn overwrites_never_fill_small_disks_and_the_reported_room_fits() {
     installation.wait_until_healthy();
     // With one disk full from the start, placement has no choice, and the figures do not depend on chance.
     set_capacity(&mut installation, "alpha-3", "17MiB");
-    let source = installation.scratch().join("source");
-    write_generated(&source, FILE_BYTES, 1);
+    installation.generate(FILE_BYTES, 1);
     installation.run(["bucket", "create", "other"]).ok();
     let empty =
         until("the room of the small disk", || space_of(&installation).filter(|it| bytes(it, "room") <= 32 << 20));
     assert!(bytes(&empty, "room") > 24 << 20 && empty["limit"]["node"] != "alpha-1", "{empty}");
-    upload_during_a_pause(&mut installation, "alpha-2", source.to_str().unwrap(), "/other/deleted");
+    upload_during_a_pause(&mut installation, "alpha-2", "/other/deleted");
     let space = || space_of(&installation);
-    let upload = |path: &str| installation.run(["upload", source.to_str().unwrap(), path]);
+    let upload = |path: &str| installation.run(["upload", &installation.source(), path]);
     // These writes exceed the room. Their purge also ends any claim of the first upload on the trash of its own bucket.
     let overwrite = || (0..16).for_each(|_| drop(upload("/admin/object").ok()));
     overwrite();

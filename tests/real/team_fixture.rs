@@ -4,7 +4,7 @@
 
 use client::upload::{AppendOptions, Source, UploadOptions};
 use common::path::RemotePath;
-use dbfs_tests::{Installation, digest_of};
+use dbfs_tests::Installation;
 use mount::AttributeChange;
 use proto::acl::{Acl, DEFAULT_XATTR};
 use proto::metadata::{ACL, GID};
@@ -63,10 +63,8 @@ pub(crate) fn check(installation: &Installation) {
         return;
     }
     let client = block_on(connect(installation));
-    let copy = installation.scratch().join("copy");
     for (name, digest) in current() {
-        installation.run(["download", &format!("/{name}"), copy.to_str().unwrap()]).ok();
-        assert_eq!(digest_of(&copy), digest, "{name}");
+        installation.assert_download(&format!("/{name}"), &digest);
     }
     block_on(client.upload(Source::bytes("new"), &remote("/team/dir/new"), UploadOptions::default())).unwrap();
     for path in [LOG, "/team/dir/new"] {

@@ -5,7 +5,7 @@ use std::pin::pin;
 use client::download::{DownloadOptions, Sink};
 use client::upload::{Checkpoint, Condition, Source, UploadOptions};
 use common::path::RemotePath;
-use dbfs_tests::{Installation, Shape, until, write_generated};
+use dbfs_tests::{Installation, Shape, until};
 
 use crate::clients::connect;
 use crate::repair::holders;
@@ -22,10 +22,8 @@ const DOOM_SOON: Overrides = &[
 
 /// Uploads four chunks to `path`, and returns the content. The last chunk has 100 bytes.
 fn upload(installation: &Installation, path: &str) -> Vec<u8> {
-    let source = installation.scratch().join("source");
-    write_generated(&source, 3 * MIB as u64 + 100, 1);
-    installation.run(["upload", source.to_str().unwrap(), path]).ok();
-    std::fs::read(source).unwrap()
+    installation.upload(path, 3 * MIB as u64 + 100, 1);
+    std::fs::read(installation.source()).unwrap()
 }
 
 /// Returns the number of chunks and bytes that the update sent.
@@ -38,9 +36,7 @@ fn update(installation: &Installation, path: &str, content: &[u8]) -> (usize, us
 }
 
 fn assert_content(installation: &Installation, path: &str, content: &[u8]) {
-    let copy = installation.scratch().join("copy");
-    installation.run(["download", path, copy.to_str().unwrap()]).ok();
-    assert!(std::fs::read(copy).unwrap() == content, "{path} has unexpected content");
+    assert!(installation.download([path]).unwrap() == content, "{path} has unexpected content");
 }
 
 /// Empties the trash, and waits until the number of chunks has dropped from `before` to `after`.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::process::Stdio;
 
-use dbfs_tests::{Foreground, Installation, Ran, Shape, own_ports, until, write_generated};
+use dbfs_tests::{Foreground, Installation, Ran, Shape, own_ports, until};
 use serde_json::json;
 
 use crate::kv::setup::{create_store, rows};
@@ -47,17 +47,10 @@ fn voters(installation: &Installation) -> BTreeSet<String> {
 }
 
 /// Uploads a file that is too large to be stored inline.
-fn upload(installation: &Installation, path: &str) {
-    let source = installation.scratch().join("source");
-    write_generated(&source, 300_000, 1);
-    until("the upload", || installation.try_run(["upload", source.to_str().unwrap(), path]));
-}
-
-fn assert_readable(installation: &Installation, path: &str) {
-    let target = installation.scratch().join("target");
-    until("the download", || installation.try_run(["download", path, target.to_str().unwrap()]));
-    assert!(std::fs::read(&target).unwrap() == std::fs::read(installation.scratch().join("source")).unwrap());
-    std::fs::remove_file(target).unwrap();
+fn upload(installation: &Installation, path: &str) -> String {
+    let digest = installation.generate(300_000, 1);
+    until("the upload", || installation.try_run(["upload", &installation.source(), path]));
+    digest
 }
 
 #[test]
@@ -65,7 +58,7 @@ fn all_groups_survive_the_first_host_once_two_more_have_joined() {
     let mut installation = Installation::start(Shape::ONE_CLUSTER);
     create_store(&installation, "data", 2, 3);
     installation.run(["kv", "put", "data", "old", "kept"]).ok();
-    upload(&installation, "/admin/old");
+    let digest = upload(&installation, "/admin/old");
 
     let _servers = ["second", "third"]
         .map(|host| ["supernodes", "alpha"].map(|group| join(&installation, group, &format!("{group}-{host}"), host)));
@@ -77,7 +70,7 @@ fn all_groups_survive_the_first_host_once_two_more_have_joined() {
 
     installation.kill_all();
     upload(&installation, "/admin/new");
-    assert_readable(&installation, "/admin/old");
+    installation.wait_for_download("/admin/old", &digest);
     for key in ["a", "b", "c", "d"] {
         until("a write to the store", || installation.try_run(["kv", "put", "data", key, "new"]));
     }
@@ -111,7 +104,7 @@ fn grown_cluster_with_two_parity_fragments_accepts_uploads_after_two_failures() 
         installation.try_run(["cluster", "transfer-leader", "alpha", five.first().unwrap()])
     });
     five.iter().take(2).for_each(|name| installation.process(name).kill());
-    upload(&installation, "/admin/new");
+    let digest = upload(&installation, "/admin/new");
     until("the new leader's report", || !installation.leader_of("alpha").starts_with("alpha"));
     let problems = until("the status", || installation.status())["problems"].to_string();
     assert!(!problems.contains("needs 5 voters"), "{problems}");
@@ -119,5 +112,5 @@ fn grown_cluster_with_two_parity_fragments_accepts_uploads_after_two_failures() 
 
     // Reads need no majority.
     drop(servers[0].take());
-    assert_readable(&installation, "/admin/new");
+    installation.wait_for_download("/admin/new", &digest);
 }

@@ -38,6 +38,7 @@ mod socket_owners;
 mod start_up;
 mod statements;
 mod tier;
+mod transfers;
 mod wait;
 
 pub use allocations::allocated;

@@ -11,7 +11,7 @@ use common::ids::{AttemptId, NodeId};
 use common::shutdown::Shutdown;
 use common::time::Clock;
 use common::tls::Role;
-use dbfs_tests::{Installation, Shape, write_generated};
+use dbfs_tests::{Installation, Shape};
 use proto::bulk::dial::Target;
 use proto::bulk::frame::DATA_BYTES_MAX;
 use proto::bulk::message::GetRequest;
@@ -53,9 +53,7 @@ struct Reader {
 
 impl Reader {
     async fn new(installation: &Installation, known: &Arc<FloodContext>) -> Self {
-        let source = installation.scratch().join("small");
-        write_generated(&source, FILE_BYTES as u64, 3);
-        installation.run(["upload", source.to_str().unwrap(), "/admin/small"]).ok();
+        installation.upload("/admin/small", FILE_BYTES as u64, 3);
         let mut caller = Caller::client(installation, "a reader", &[]);
         let mut names = NamesClient::new(caller.channel(&known.control[0], &Role::Supernode));
         caller.token = names.login(login("admin", &installation.admin_password())).await.unwrap().into_inner().token;

@@ -52,9 +52,7 @@ pub(crate) async fn measure_copies_and_failover(run: &Run) {
 }
 
 fn measure_burst(installation: &Installation, clock: &Clock) {
-    let tree = installation.scratch().join("tree");
-    std::fs::create_dir(&tree).unwrap();
-    (0..1000).for_each(|number| drop(write_generated(&tree.join(number.to_string()), 100 << 10, number)));
+    let tree = installation.generate_directory("tree", 1000, |_| 100 << 10);
     let begun = clock.now();
     installation.run(["upload", "-r", tree.to_str().unwrap(), "/admin/tree"]).ok();
     let acknowledged = clock.now();

@@ -89,18 +89,13 @@ impl ErasureFixture {
 
     /// Returns the receipt.
     fn send(&mut self, command: &str, path: &str, content: Vec<u8>) -> Value {
-        let source = self.installation.scratch().join("source");
-        std::fs::write(&source, &content).unwrap();
+        std::fs::write(self.installation.source(), &content).unwrap();
         self.files.insert(path.to_owned(), content);
-        self.run(&format!("{command} --json {} {path}", source.display())).ok().json()
+        self.run(&format!("{command} --json {} {path}", self.installation.source())).ok().json()
     }
 
     fn download(&self, arguments: &str) -> Result<Vec<u8>, Ran> {
-        let directory = tempfile::tempdir_in(self.installation.scratch()).unwrap();
-        let target = directory.path().join("file");
-        let ran = self.installation.run(format!("download {arguments} {}", target.display()).split(' '));
-        assert_eq!(target.exists(), ran.code == 0, "{ran:?}");
-        std::fs::read(target).map_err(|_| ran)
+        self.installation.download(arguments.split_whitespace())
     }
 
     #[track_caller]

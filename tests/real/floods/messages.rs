@@ -106,9 +106,8 @@ async fn message_floods_do_not_exhaust_server_memory() {
     let installation = Arc::new(Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 2 }));
     let known = Arc::new(prepare(&installation, "mallory").await);
     make_directories(&known).await;
-    let source = installation.scratch().join("source");
-    write_generated(&source, 3 << 20, 1);
-    let source = source.to_str().unwrap().to_owned();
+    installation.generate(3 << 20, 1);
+    let source = installation.source();
     let before = memory(&installation);
     let check = |flood: &str| {
         let now = memory(&installation);

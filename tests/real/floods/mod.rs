@@ -419,9 +419,8 @@ async fn normal_client_is_served_during_every_flood() {
     let installation = Arc::new(Installation::start(Shape { supernodes: 1, clusters: 1, nodes: 3 }));
     let known = Arc::new(prepare(&installation, "mallory").await);
     let accomplice = Arc::new(prepare(&installation, "trudy").await);
-    let source = installation.scratch().join("source");
-    write_generated(&source, 3 << 20, 1);
-    let source = source.to_str().unwrap().to_owned();
+    installation.generate(3 << 20, 1);
+    let source = installation.source();
 
     let before = memory(&installation);
     let has_recovered = |node_max: f64| {

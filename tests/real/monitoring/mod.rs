@@ -109,9 +109,8 @@ fn prometheus_scrapes_all_metrics_and_faults_fire_alerts() {
     let mount_metrics = can_mount().then(|| format!("127.0.0.1:{}", own_ports(1)));
     let mount = mount_metrics.as_ref().map(|address| Mounted::new(&installation, "mnt", &["--metrics", address]));
     let prometheus = start_prometheus(&installation, mount_metrics.as_deref());
-    let source = installation.scratch().join("source");
-    write_generated(&source, 3 << 20, 1);
-    run_typical_commands(&installation, source.to_str().unwrap());
+    installation.generate(3 << 20, 1);
+    run_typical_commands(&installation, &installation.source());
     let _receiver = fail_and_repair_webhook(&installation, &prometheus);
     overview::check_without_backup(&prometheus);
     let mut s3 = S3Server::start();
@@ -179,7 +178,7 @@ fn prometheus_scrapes_all_metrics_and_faults_fire_alerts() {
     }
     fires("DbfsDiskNearFull", other);
     let mut page = vec![0; 4096];
-    File::open(&source).unwrap().read_exact(&mut page).unwrap();
+    File::open(installation.source()).unwrap().read_exact(&mut page).unwrap();
     damage(&installation, damaged, &page);
     installation.run(["scrub", "start"]).ok();
     fires("DbfsCorruptionFound", damaged);

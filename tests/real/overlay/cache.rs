@@ -51,15 +51,15 @@ fn cache_fetches_once_survives_restarts_and_never_serves_stale_or_damaged_data()
 #[test]
 fn cache_holds_no_plaintext_once_its_node_has_a_master_key() {
     let mut overlay = Overlay::start(2, 1, &[]);
-    let source = overlay.source();
+    let source = overlay.installation.source();
     std::fs::write(&source, MARKER.repeat(20_000)).unwrap();
-    overlay.files.insert(FILE.to_owned(), digest_of(&source));
-    overlay.run_at("beta", &format!("upload {} {FILE}", source.display())).ok();
+    overlay.files.insert(FILE.to_owned(), digest_of(source.as_ref()));
+    overlay.run_at("beta", &format!("upload {source} {FILE}")).ok();
     let directory = overlay.installation.data().join("alpha-1/data/cache");
     // A node that has just started relays chunks without caching them.
     let fill_cache = |overlay: &Overlay| {
         until("the file to be cached", || {
-            overlay.run_at("alpha", &format!("download {FILE} {}", source.display()));
+            overlay.run_at("alpha", &format!("download {FILE} {source}"));
             let located = overlay.run_at("alpha", &format!("locate --json {FILE}"));
             (located.code == 0 && located.json()["cached"] == true).then_some(())
         });
@@ -99,18 +99,18 @@ fn copies_and_updates_hit_their_unchanged_chunks_but_unrelated_files_do_not() {
         assert_eq!(fetched(&overlay), expected, "{copy}");
     }
 
-    let source = overlay.source();
+    let source = overlay.installation.source();
     let mut content = std::fs::read(&source).unwrap();
     content[CHUNK as usize] ^= 1;
     std::fs::write(&source, content).unwrap();
-    overlay.run_at("beta", &format!("update {} {FILE}", source.display())).ok();
-    overlay.files.insert(FILE.to_owned(), digest_of(&source));
+    overlay.run_at("beta", &format!("update {source} {FILE}")).ok();
+    overlay.files.insert(FILE.to_owned(), digest_of(source.as_ref()));
     overlay.download("alpha", FILE);
     assert_eq!(fetched(&overlay), expected + CHUNK);
 
     // A hit would reveal that another file has the same content (P9).
-    overlay.run_at("beta", &format!("upload {} /admin/same", source.display())).ok();
-    overlay.files.insert("/admin/same".to_owned(), digest_of(&source));
+    overlay.run_at("beta", &format!("upload {source} /admin/same")).ok();
+    overlay.files.insert("/admin/same".to_owned(), digest_of(source.as_ref()));
     overlay.download("alpha", "/admin/same");
     assert_eq!(fetched(&overlay), expected + CHUNK + LENGTH);
 
@@ -125,7 +125,7 @@ fn copies_and_updates_hit_their_unchanged_chunks_but_unrelated_files_do_not() {
 fn check_range(overlay: &Overlay, start: u64, end: u64) {
     let target = overlay.installation.scratch().join(format!("range-{start}"));
     overlay.run_at("alpha", &format!("download --range {start}-{} {FILE} {}", end - 1, target.display())).ok();
-    let content = std::fs::read(overlay.source()).unwrap();
+    let content = std::fs::read(overlay.installation.source()).unwrap();
     assert!(std::fs::read(target).unwrap() == content[start as usize..end as usize]);
 }
 

@@ -7,7 +7,7 @@ mod graph;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use dbfs_tests::{Installation, Ran, Shape, digest_of, until, write_generated};
+use dbfs_tests::{Installation, Ran, Shape, until};
 use serde_json::Value;
 
 use crate::settings::{CHUNK, Overrides, SMALL_CHUNKS, SMALL_SEGMENTS};
@@ -49,23 +49,15 @@ impl Overlay {
     /// Uploads new content with `home` as the client's home cluster. Returns the cluster that received the file.
     fn upload(&mut self, home: &str, path: &str, length: u64) -> String {
         self.seed += 1;
-        let source = self.source();
-        self.files.insert(path.to_owned(), write_generated(&source, length, self.seed));
-        let ran = self.run_at(home, &format!("upload --json {} {path}", source.display())).ok();
+        self.files.insert(path.to_owned(), self.installation.generate(length, self.seed));
+        let ran = self.run_at(home, &format!("upload --json {} {path}", self.installation.source())).ok();
         ran.rows()[0]["cluster"].as_str().unwrap().to_owned()
-    }
-
-    /// The local file of the last upload.
-    fn source(&self) -> PathBuf {
-        self.installation.scratch().join("source")
     }
 
     /// Downloads a file with `home` as the client's home cluster, and checks its content.
     fn download(&self, home: &str, path: &str) {
-        let directory = tempfile::tempdir_in(self.installation.scratch()).unwrap();
-        let target = directory.path().join("file");
-        self.run_at(home, &format!("download {path} {}", target.display())).ok();
-        assert_eq!(digest_of(&target), self.files[path], "{path} from {home}");
+        let content = self.installation.download(["--endpoints", self.address(home), path]).unwrap();
+        assert_eq!(blake3::hash(&content).to_string(), self.files[path], "{path} from {home}");
     }
 
     /// Waits until `dbfs locate` gives the `expected` cluster, hops and kind of copy. On a busy machine, a search may

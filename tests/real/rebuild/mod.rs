@@ -43,10 +43,7 @@ fn assert_intact(installation: &Installation, name: &str) {
 }
 
 fn assert_intact_at(installation: &Installation, path: &str, name: &str) {
-    let back = installation.scratch().join("back");
-    until("a download", || installation.try_run(["download", path, back.to_str().unwrap()]));
-    assert_eq!(digest_of(&back), digest_of(&installation.scratch().join(name)), "{name}");
-    std::fs::remove_file(back).unwrap();
+    installation.wait_for_download(path, &digest_of(&installation.scratch().join(name)));
 }
 
 fn purge(installation: &Installation, name: &str) {

@@ -78,7 +78,8 @@ fn sync_upload_survives_the_death_of_each_party_during_its_copy() {
             ["alpha-1", "beta-1"].map(|node| sites.installation.metric(node, "dbfs_replication_received_bytes_total"))
         };
         let (before, path, digest) = (received(&sites), format!("/admin/{party}"), sites.generate(CHUNK + 1));
-        let upload = sites.installation.command().arg("upload").arg(sites.source()).arg(&path).spawn().unwrap();
+        let upload =
+            sites.installation.command().arg("upload").arg(sites.installation.source()).arg(&path).spawn().unwrap();
         let now = until("the copy to begin", || Some(received(&sites)).filter(|now| *now != before));
         let target = if now[0] > before[0] { "alpha" } else { "beta" };
         let victim = match party {

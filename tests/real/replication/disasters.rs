@@ -94,7 +94,7 @@ fn download_continues_in_the_other_cluster() {
     destroy_cluster(&mut sites.installation, first);
     output.read_to_end(&mut content).unwrap();
     Ran::from(download.wait_with_output().unwrap()).ok();
-    assert!(content == std::fs::read(sites.source()).unwrap());
+    assert!(content == std::fs::read(sites.installation.source()).unwrap());
     let survivor = format!("{}-1", other_cluster(first));
     assert!(sites.installation.metric_with(&survivor, "dbfs_requests_total", "GetManifest") > 0.0);
 }

@@ -5,9 +5,8 @@ mod upkeep;
 mod verification;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
-use dbfs_tests::{Installation, Ran, Shape, digest_of, until, write_generated};
+use dbfs_tests::{Installation, Ran, Shape, digest_of, until};
 use serde_json::Value;
 
 use crate::settings::{CHUNK, Overrides, SMALL_CHUNKS, SMALL_SEGMENTS};
@@ -34,20 +33,16 @@ impl Sites {
         self.installation.run(line.split(' '))
     }
 
-    fn source(&self) -> PathBuf {
-        self.installation.scratch().join("source")
-    }
-
     /// Writes new content to the source file, and returns its digest.
     fn generate(&mut self, length: u64) -> String {
         self.seed += 1;
-        write_generated(&self.source(), length, self.seed)
+        self.installation.generate(length, self.seed)
     }
 
     /// Returns the receipt.
     fn upload(&mut self, path: &str, length: u64) -> Value {
         let digest = self.generate(length);
-        let ran = self.installation.run(["upload", "--json", self.source().to_str().unwrap(), path]).ok();
+        let ran = self.installation.run(["upload", "--json", &self.installation.source(), path]).ok();
         self.files.insert(path.to_owned(), digest);
         ran.rows().remove(0)
     }

@@ -13,7 +13,7 @@ fn file_that_is_damaged_in_both_clusters_is_read_and_repaired() {
     let mut sites = Sites::start(2, 2, SCRUB_SOON);
     sites.run("bucket set admin --clusters 2 --cluster-ack sync").ok();
     sites.upload("/admin/file", 2 * CHUNK);
-    let content = std::fs::read(sites.source()).unwrap();
+    let content = std::fs::read(sites.installation.source()).unwrap();
     // Damage a different frame of the same chunk in each cluster. The offsets are multiples of 1 MiB, because `damage`
     // finds a page by its content, and only the first page of each generated MiB is unique.
     for (cluster, at) in [("alpha", CHUNK as usize + (1 << 20)), ("beta", CHUNK as usize + (3 << 20))] {
@@ -76,8 +76,8 @@ fn drain_moves_files_trash_and_snapshots_to_the_other_cluster() {
     let trashed = format!("/admin/{}", LENGTHS[3]);
     sites.run(&format!("delete --yes {trashed}")).ok();
     let (held, digest) = ("/admin@old/held", sites.generate(LENGTHS[1]));
-    let (home, source) = (sites.installation.process(&format!("{drained}-1")).control.clone(), sites.source());
-    sites.run(&format!("--endpoints {home} upload {} /admin/held", source.display())).ok();
+    let home = &sites.installation.find(&format!("{drained}-1")).control;
+    sites.run(&format!("--endpoints {home} upload {} /admin/held", sites.installation.source())).ok();
     sites.files.insert(held.to_owned(), digest);
     sites.run("snapshot create admin old").ok();
     leave_to_snapshots(&sites.installation, "/admin/held", LENGTHS[1]);

@@ -6,7 +6,7 @@ use crate::repair::damage;
 
 /// Damages the first block of the latest upload on the only node of `cluster`.
 fn damage_latest(sites: &Sites, cluster: &str) {
-    damage(&sites.installation, &format!("{cluster}-1"), &std::fs::read(sites.source()).unwrap()[..4096]);
+    damage(&sites.installation, &format!("{cluster}-1"), &std::fs::read(sites.installation.source()).unwrap()[..4096]);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use chunkstore::offline::{FoundRecord, SegmentFile, is_segment};
 use common::encryption::Cipher;
 use common::random::Random;
-use dbfs_tests::{Installation, Shape, digest_of, until};
+use dbfs_tests::{Installation, Shape, until};
 use proto::erasure::Fragment;
 
 use super::stopped::{Files, files_in};
@@ -32,10 +32,9 @@ impl Coded {
     }
 
     fn send(&mut self, command: &str) {
-        let source = self.installation.scratch().join("source");
-        std::fs::write(&source, &self.content).unwrap();
-        self.installation.run([command, source.to_str().unwrap(), "/admin/file"]).ok();
-        self.digest = digest_of(&source);
+        std::fs::write(self.installation.source(), &self.content).unwrap();
+        self.installation.run([command, &self.installation.source(), "/admin/file"]).ok();
+        self.digest = blake3::hash(&self.content).to_string();
     }
 
     fn convert(&self, code: &str) {

@@ -125,7 +125,7 @@ fn bad_arguments_are_refused_before_anything_is_written() {
 fn killed_installation_is_salvaged_from_one_of_two_clusters() {
     let settings = [("DBFS__SUPERNODE__LIMITS__CHUNK_BYTES", "1MiB")];
     let mut installation = Installation::start_with(Shape { supernodes: 1, clusters: 2, nodes: 1 }, &settings);
-    let (data, source) = (installation.data(), installation.scratch().join("source"));
+    let data = installation.data();
     let (caller, scratch) = (installation.caller(), installation.scratch().to_owned());
     let salvage = |cluster: &str| {
         let (names, chunks) = (data.join("supernode-1"), data.join(cluster).join("data/chunks"));
@@ -135,11 +135,10 @@ fn killed_installation_is_salvaged_from_one_of_two_clusters() {
     until("the bucket to be replicated", || {
         installation.try_run(["bucket", "set", "admin", "--clusters", "2", "--cluster-ack", "sync"])
     });
-    let expected = Files::from([2 << 20, (3 << 20) + 5, 20_000].map(|length| {
-        let digest = write_generated(&source, length, length);
-        installation.run(["upload", source.to_str().unwrap(), &format!("/admin/{length}")]).ok();
-        (format!("admin/{length}"), digest)
-    }));
+    let expected =
+        Files::from([2 << 20, (3 << 20) + 5, 20_000].map(|length| {
+            (format!("admin/{length}"), installation.upload(&format!("/admin/{length}"), length, length))
+        }));
     installation.kill_all();
     for node in ["alpha-1", "beta-1"] {
         salvage(node).ok();

@@ -1,6 +1,6 @@
 //! The part of a fixture that uses a tier: one moved file, and the objects of the S3 bucket.
 
-use dbfs_tests::{Caller, Installation, S3Server, digest_of, until, write_generated};
+use dbfs_tests::{Caller, Installation, S3Server, until};
 
 use super::objects::Objects;
 use super::proxy::Proxy;
@@ -15,13 +15,13 @@ const HOST: &str = "127.0.33.1";
 
 pub(crate) fn write(installation: &Installation, caller: &Caller) {
     let server = S3Server::start().unwrap();
-    let (proxy, source) = (Proxy::start(HOST, &server), installation.scratch().join("source"));
+    let proxy = Proxy::start(HOST, &server);
     let run = |line: &str| caller.run(line.split(' ')).ok();
-    write_generated(&source, LENGTH, 2);
+    installation.generate(LENGTH, 2);
     run(&format!("tier add cold {}", server.flags().join(" ").replace(&server.endpoint(), &proxy.endpoint())));
     run("bucket create cold");
     run("bucket set cold --tier cold --tier-mode move");
-    run(&format!("upload {} {MOVED}", source.display()));
+    run(&format!("upload {} {MOVED}", installation.source()));
     until("the move", || run(&format!("placement --json {MOVED}")).json()["chunks"][0]["copies"][0].is_null());
     let directory = installation.data().join(OBJECTS);
     std::fs::create_dir(&directory).unwrap();
@@ -39,7 +39,5 @@ pub(crate) fn check(installation: &Installation) {
         objects.put(&file.file_name().to_str().unwrap().replace('+', "/"), &std::fs::read(file.path()).unwrap());
     }
     installation.run(format!("tier add cold --replace {}", server.flags().join(" ")).split(' ')).ok();
-    let [source, copy] = ["source", "copy"].map(|name| installation.scratch().join(name));
-    until("the moved file to be readable", || installation.try_run(["download", MOVED, copy.to_str().unwrap()]));
-    assert_eq!(digest_of(&copy), write_generated(&source, LENGTH, 2));
+    installation.wait_for_download(MOVED, &installation.generate(LENGTH, 2));
 }

@@ -12,7 +12,7 @@ mod salvage;
 
 use std::collections::BTreeMap;
 
-use dbfs_tests::{Installation, Ran, S3Server, Shape, reserve, until, write_generated};
+use dbfs_tests::{Installation, Ran, S3Server, Shape, reserve, until};
 use serde_json::Value;
 
 use crate::repair::holders;
@@ -128,11 +128,9 @@ impl TierFixture {
     }
 
     fn upload(&mut self, path: &str, length: u64) {
-        let source = self.installation.scratch().join("source");
         self.seed += 1;
-        write_generated(&source, length, self.seed);
-        self.run(&format!("upload {} {path}", source.display())).ok();
-        self.files.insert(path.to_owned(), std::fs::read(source).unwrap());
+        self.installation.upload(path, length, self.seed);
+        self.files.insert(path.to_owned(), std::fs::read(self.installation.source()).unwrap());
     }
 
     fn delete(&mut self, path: &str) {
@@ -142,11 +140,7 @@ impl TierFixture {
 
     /// Returns the bytes that `dbfs download ARGUMENTS` saves.
     fn download(&self, arguments: &str) -> Result<Vec<u8>, Ran> {
-        let directory = tempfile::tempdir_in(self.installation.scratch()).unwrap();
-        let target = directory.path().join("file");
-        let ran = self.run(&format!("download {arguments} {}", target.display()));
-        assert_eq!(target.exists(), ran.code == 0, "{ran:?}");
-        std::fs::read(target).map_err(|_| ran)
+        self.installation.download(arguments.split_whitespace())
     }
 
     #[track_caller]
