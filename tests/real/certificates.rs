@@ -76,7 +76,7 @@ fn node_with_a_new_key_is_accepted_by_supernodes_that_start_late() {
     installation.restart("alpha-1", &[]);
     let clock = Clock::real();
     let begun = clock.now();
-    until("20 s without a supernode", || (clock.now().since(begun) > Duration::from_secs(20)).then_some(()));
+    until("20 s without a supernode", || clock.now().since(begun) > Duration::from_secs(20));
     installation.restart("supernode-1", &[]);
     installation.generate(100_000, 1);
     until("the cluster to accept a file", || installation.try_run(["upload", &installation.source(), "/admin/late"]));
@@ -159,7 +159,7 @@ fn certificates_are_renewed(installation: &Installation, ca: &str) {
     assert_eq!(renew(&["--valid-for", "10d"]), installation.processes.len());
     until("the new certificates to be used", || {
         let is_new = |name: &str| expiry(name).is_some_and(|seconds| seconds < before);
-        installation.processes.iter().all(|process| is_new(&process.name)).then_some(())
+        installation.processes.iter().all(|process| is_new(&process.name))
     });
     for command in ["status", "doctor"] {
         let shown = installation.run([command]);

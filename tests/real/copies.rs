@@ -92,13 +92,10 @@ fn cloned_directory_is_refused_whether_original_is_up_or_down() {
     for name in originals.iter().chain(&originals) {
         let appended = || installation.metric(name, "dbfs_raft_log_bytes_total");
         let before = appended();
-        until(&format!("{name} to store an entry"), || (appended() > before).then_some(()));
+        until(&format!("{name} to store an entry"), || appended() > before);
     }
-    until("the originals to have all log entries", || {
-        let status = installation.status()?;
-        let has_all = |name: &String| lag(&status, name) == Some(0);
-        originals.iter().all(has_all).then_some(())
-    });
+    let have_all = |status: &serde_json::Value| originals.iter().all(|name| lag(status, name) == Some(0));
+    installation.wait_for_status("the originals to have all log entries", have_all);
     // Stop the originals. The other members must still refuse the copies, because those members know how far each
     // original's log had advanced.
     for name in &originals {

@@ -309,7 +309,7 @@ fn rolled_back_disk_is_brought_up_to_date() {
     assert_eq!(damaged.start_again(), None);
     until("the disk's missing chunks to be copied again", || {
         let copied = copied_bytes(&damaged.installation, &nodes) - before;
-        (copied >= (late as u64 * LATE_BYTES) as f64).then_some(())
+        copied >= (late as u64 * LATE_BYTES) as f64
     });
     damaged.installation.wait_until_healthy();
     damaged.check_copies();

@@ -88,7 +88,7 @@ fn client_flood_does_not_cut_off_any_member_from_its_group() {
             .collect();
         until(&format!("the excess connections to be evicted at {name}"), || {
             let open = served.iter_mut().filter_map(|tls| is_open(tls).then_some(())).count();
-            (open <= PLACES).then_some(())
+            open <= PLACES
         });
         flood.extend(served);
     }
@@ -99,10 +99,10 @@ fn client_flood_does_not_cut_off_any_member_from_its_group() {
     for (old, (flooded, ..)) in [&names, &alpha].into_iter().zip(&flooded) {
         let before = elections(&installation, old);
         installation.process(old).kill();
-        until(&format!("a leader other than {old}"), || (elections(&installation, old) > before).then_some(()));
+        until(&format!("a leader other than {old}"), || elections(&installation, old) > before);
         until(&format!("{flooded} to follow"), || {
             assert_eq!(installation.probe(flooded, "/livez"), 200);
-            (installation.probe(flooded, "/quorumz") == 200).then_some(())
+            installation.probe(flooded, "/quorumz") == 200
         });
         // The warning is logged once per listener.
         assert!((1..=2).contains(&count_log_lines(&installation, flooded, "connection limit reached")), "{flooded}");

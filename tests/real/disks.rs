@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use dbfs_tests::{DiskFault, DiskFaults, Installation, Ran, Shape, until};
 use serde_json::Value;
 
-use crate::paused_upload::nodes;
 use crate::repair::holders;
 use crate::settings::{DEAD_SOON, DROP_SOON, Overrides, SMALL_SEGMENTS};
 
@@ -40,7 +39,7 @@ impl SingleFileFixture {
     }
 
     fn live_node(&self, name: &str) -> Option<Value> {
-        nodes(&self.installation)?.into_iter().find(|node| node["name"] == name && node["state"] == "live")
+        self.installation.nodes()?.into_iter().find(|node| node["name"] == name && node["state"] == "live")
     }
 
     fn first_disk(&self, node: &str) -> PathBuf {
@@ -75,16 +74,16 @@ fn an_emptied_directory_is_a_missing_disk_until_it_is_replaced() {
     std::fs::remove_dir_all(&disk).unwrap();
     std::fs::create_dir(&disk).unwrap();
     stored.installation.restart(&victim, &[]);
-    until("the disk to be reported missing", || stored.shows_disk(&victim, &["offline", "is missing"]).then_some(()));
+    until("the disk to be reported missing", || stored.shows_disk(&victim, &["offline", "is missing"]));
     until("the disk's repair to be planned", || {
-        stored.installation.run(["heal", "plan"]).out.contains("1 chunk with 1 of 2 copies: copy").then_some(())
+        stored.installation.run(["heal", "plan"]).out.contains("1 chunk with 1 of 2 copies: copy")
     });
     until("repair to start", || stored.installation.try_run(["heal", "start"]));
     stored.wait_for_two_holders(&victim);
     assert_eq!(std::fs::read_dir(&disk).unwrap().count(), 0, "the node must not write to the directory");
 
     stored.change_disk(&victim, "replace", &disk).ok();
-    until("the new disk to work", || stored.shows_disk(&victim, &[" ok ", "free", "fsync"]).then_some(()));
+    until("the new disk to work", || stored.shows_disk(&victim, &[" ok ", "free", "fsync"]));
     stored.installation.wait_until_healthy();
     stored.check_file();
 }
@@ -98,7 +97,7 @@ fn commands_exchange_the_disk_of_a_running_node() {
     assert!(stored.change_disk(&node, "add", stored.installation.scratch()).err.contains("contains files"));
     stored.change_disk(&node, "add", &new).ok();
     // Retry, because a drain is refused while another node is silent.
-    until("the disk to be removed", || (stored.change_disk(&node, "remove", &old).code == 0).then_some(()));
+    until("the disk to be removed", || stored.change_disk(&node, "remove", &old).code == 0);
     std::fs::remove_dir_all(&old).unwrap();
     until("the node to have only the new disk", || {
         (stored.live_node(&node)?["disks"][0]["path"] == new.to_str().unwrap()).then_some(())
@@ -160,11 +159,11 @@ fn machines_are_replaced_one_after_the_other() {
         stored.installation.restart(&victim, &[]);
         until("the new node to be live", || {
             let is_new = |node: &Value| node["name"] == victim && node["node"] != old && node["state"] == "live";
-            nodes(&stored.installation)?.into_iter().find(is_new)
+            stored.installation.nodes()?.into_iter().find(is_new)
         });
         until("the old node to be retired", || {
             stored.installation.run(["node", "decommission", "--force", "--yes", &format!("alpha/{old}")]);
-            let nodes = nodes(&stored.installation)?;
+            let nodes = stored.installation.nodes()?;
             (nodes.len() == NODES.len() && nodes.iter().all(|node| node["node"] != old && node["voter"] == true))
                 .then_some(())
         });

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use dbfs_tests::{Installation, Shape, digest_of, signal, until, write_generated};
 
-use crate::paused_upload::{PausedUpload, SOURCE_BYTES, nodes};
+use crate::paused_upload::{PausedUpload, SOURCE_BYTES};
 use crate::restart::StopOnDrop;
 use crate::settings::{DROP_SOON, SMALL_CHUNKS, SMALL_SEGMENTS};
 
@@ -55,11 +55,10 @@ fn a_node_is_drained_under_load_switched_off_and_retired() {
 
     installation.run(["node", "decommission", "--yes", &victim]).ok();
     until("the node to have left", || {
-        let left = nodes(&installation)?;
-        left.iter().all(|node| node["name"] != victim.as_str()).then_some(())
+        installation.nodes()?.iter().all(|node| node["name"] != victim.as_str()).then_some(())
     });
     installation.restart(&victim, &[]);
-    until("the retired process to exit", || installation.process(&victim).has_exited().then_some(()));
+    until("the retired process to exit", || installation.process(&victim).has_exited());
     let log = installation.log_of(&victim);
     assert!(log.contains("was retired from the group permanently"), "{log}");
     rejoin_on_retained_volumes(&mut installation, &victim);
@@ -81,7 +80,7 @@ fn rejoin_on_retained_volumes(installation: &mut Installation, name: &str) {
     assert_eq!(kept.count(), 2, "the old chunk directory and Raft directory must both be kept");
     installation.restart(name, &[]);
     until("the new node to be live", || {
-        nodes(installation)?.iter().any(|node| node["name"] == name && node["state"] == "live").then_some(())
+        installation.nodes()?.iter().any(|node| node["name"] == name && node["state"] == "live").then_some(())
     });
 }
 
@@ -143,8 +142,8 @@ fn a_node_that_joins_under_load_takes_its_share() {
         let ending = StopOnDrop(&is_over);
         installation.restart(name, &[]);
         until("the new node to have chunks", || {
-            let mut nodes = nodes(&installation)?.into_iter();
-            let node = nodes.find(|node| node["name"] == *name && node["state"] == "live")?;
+            let node =
+                installation.nodes()?.into_iter().find(|node| node["name"] == *name && node["state"] == "live")?;
             (node["copies"].as_u64()? >= 10).then_some(())
         });
         drop(ending);

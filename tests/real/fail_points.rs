@@ -8,7 +8,7 @@ use std::io::Write;
 use std::os::unix::fs::FileExt;
 use std::process::Stdio;
 
-use crate::paused_upload::{PausedUpload, SOURCE_BYTES, nodes};
+use crate::paused_upload::{PausedUpload, SOURCE_BYTES};
 use crate::settings::{CHUNK, SMALL_CHUNKS};
 use common::fail::VARIABLE;
 use dbfs_tests::{Installation, Role, Shape, until};
@@ -101,11 +101,10 @@ impl CrashFixture {
     }
 
     /// Waits until a process has died at the fail point, and restarts it.
-    fn wait_for_fail_point(&mut self, point: &str, ended: usize) {
-        let mut ended = ended;
+    fn wait_for_fail_point(&mut self, point: &str, mut ended: usize) {
         until(&format!("a process to reach {point}"), || {
             ended += self.installation.start_missing();
-            (ended > 0).then_some(())
+            ended > 0
         });
         self.restart_until_healthy();
     }
@@ -121,7 +120,7 @@ impl CrashFixture {
     fn wait_for_other_crash(&mut self, silent: &str, point: &str) {
         until(&format!("a process to reach {point}"), || {
             let others = self.installation.processes.iter_mut();
-            others.filter(|process| process.name != silent).any(dbfs_tests::Process::has_exited).then_some(())
+            others.filter(|process| process.name != silent).any(dbfs_tests::Process::has_exited)
         });
     }
 
@@ -154,19 +153,15 @@ impl CrashFixture {
     }
 
     fn states(&self) -> Vec<(String, String)> {
-        nodes(&self.installation)
-            .unwrap_or_default()
-            .iter()
-            .map(|node| (text(&node["name"]), text(&node["state"])))
-            .collect()
+        let nodes = self.installation.nodes().unwrap_or_default();
+        nodes.iter().map(|node| (text(&node["name"]), text(&node["state"]))).collect()
     }
 
     /// Restarts processes until the installation is healthy.
     fn restart_until_healthy(&mut self) {
         until("the installation to be healthy again", || {
             self.installation.start_missing();
-            let status = self.installation.status()?;
-            (status["health"] == "healthy").then_some(())
+            self.installation.status().is_some_and(|status| status["health"] == "healthy")
         });
     }
 }
@@ -230,9 +225,7 @@ fn crash_during_a_refusal_keeps_the_first_version() {
                 .stdin(Stdio::piped())
                 .spawn()
                 .unwrap();
-            until("the late upload to be open", || {
-                (walk.installation.status()?["uploads_open"].as_u64()? > 0).then_some(())
-            });
+            walk.installation.wait_for_status("the late upload to be open", |it| it["uploads_open"].as_u64() > Some(0));
             // This upload passes the same fail point, so a supernode may already die here.
             let early = walk.upload(&path);
             late.stdin.take().unwrap().write_all(b"too late").unwrap();
@@ -278,8 +271,7 @@ fn death_during_reclaim_drops_only_deleted_data() {
             assert_eq!(walk.installation.run(["stat", "/admin/doomed"]).code, 3, "after {point}");
             until("the deleted file's chunk to be dropped", || {
                 walk.installation.start_missing();
-                let status = walk.installation.status()?;
-                (status["clusters"][0]["chunks"] == 1).then_some(())
+                walk.installation.status().is_some_and(|status| status["clusters"][0]["chunks"] == 1)
             });
             walk.check("/admin/kept");
         }
@@ -370,7 +362,7 @@ fn death_while_a_node_returns_loses_nothing() {
             walk.arm(Role::Chunkserver, &point);
             let silent = walk.kill_follower();
             let expected = (silent.clone(), state.to_owned());
-            until(&format!("{silent} to be {state}"), || walk.states().contains(&expected).then_some(()));
+            until(&format!("{silent} to be {state}"), || walk.states().contains(&expected));
             walk.installation.restart(&silent, &[]);
             walk.wait_for_fail_point(&point, 0);
             walk.check("/admin/kept");
@@ -395,7 +387,7 @@ fn crash_during_node_admission_creates_no_duplicate_node() {
             walk.installation.start_missing();
             let states = walk.states();
             let live = states.iter().filter(|(_, state)| state == "live");
-            (states.len() == 4 && live.count() == 3).then_some(())
+            states.len() == 4 && live.count() == 3
         });
         walk.check("/admin/kept");
     }
@@ -415,7 +407,7 @@ fn drain_and_undrain_complete_despite_a_crash() {
                 until(&format!("the command {order:?} to succeed"), || {
                     let (ran, restarted) = walk.installation.run_supervised(order);
                     ended += restarted;
-                    (ran.code == 0).then_some(())
+                    ran.code == 0
                 });
             }
             assert!(ended > 0, "no process has reached {point}");
@@ -443,7 +435,7 @@ fn node_retirement_completes_despite_a_crash() {
         until("the node to have left", || {
             ended += walk.installation.run_supervised(&["node", "decommission", "--yes", "alpha-1"]).1;
             ended += walk.installation.start_missing();
-            (walk.states().len() == 3).then_some(())
+            walk.states().len() == 3
         });
         assert!(ended > 0, "no process died {side} the commit");
         walk.restart_until_healthy();
@@ -470,7 +462,7 @@ fn death_at_the_report_of_a_damaged_copy_loses_nothing() {
         let codes = [0, 5, 8];
         until(&format!("a process to reach {point}"), || {
             let ended = walk.run(&download, &codes);
-            (ended + walk.installation.start_missing() > 0).then_some(())
+            ended + walk.installation.start_missing() > 0
         });
         until("a copy to be marked suspect", || {
             walk.run(&download, &codes);

@@ -8,7 +8,7 @@ use dbfs_tests::{Installation, Shape, signal, until};
 use serde_json::Value;
 
 use crate::chain::Chain;
-use crate::paused_upload::{PausedUpload, SOURCE_BYTES, nodes};
+use crate::paused_upload::{PausedUpload, SOURCE_BYTES};
 use crate::settings::{DEAD_SOON, SMALL_CHUNKS};
 
 /// Longer than any timeout between members of a group.
@@ -19,11 +19,7 @@ static CHAIN: Chain = Chain::new(|| Installation::with_one_supernode(Shape::ONE_
 /// Waits until the copies on `name` no longer count as available, so that a streaming upload has to read its chunks
 /// back from the other copies.
 fn wait_until_suspect(installation: &Installation, name: &str) {
-    until(&format!("{name} to become suspect"), || {
-        let nodes = nodes(installation)?;
-        let node = nodes.iter().find(|node| node["name"] == name)?;
-        (node["state"] != "live").then_some(())
-    });
+    until(&format!("{name} to become suspect"), || installation.node(name).filter(|node| node["state"] != "live"));
 }
 
 #[test]
@@ -103,7 +99,7 @@ fn a_client_that_dies_leaves_nothing_visible_and_its_upload_is_abandoned() {
     upload.child.kill().unwrap();
     upload.child.wait().unwrap();
     assert_eq!(installation.run(["stat", "/admin/f"]).code, 3);
-    until("the upload to be abandoned", || (installation.status()?["uploads_open"] == 0).then_some(()));
+    installation.wait_for_status("the upload to be abandoned", |it| it["uploads_open"] == 0);
     assert_eq!(installation.run(["stat", "/admin/f"]).code, 3);
     installation.run(["upload", &installation.source(), "/admin/f"]).ok();
     installation.assert_download("/admin/f", &digest);
@@ -119,10 +115,10 @@ fn an_emptied_disk_is_a_new_node_and_the_old_one_is_retired() {
     installation.restart("alpha-3", &[]);
     until("the emptied node to have joined under a new id", || {
         let new: Vec<u64> = ids(&installation).into_iter().filter(|id| !before.contains(id)).collect();
-        (new.len() == 1).then_some(())
+        new.len() == 1
     });
     installation.assert_download("/admin/f", &digest);
-    until("the old node id to be retired", || (retire_dead_nodes(&installation) == 1).then_some(()));
+    until("the old node id to be retired", || retire_dead_nodes(&installation) == 1);
     // The new node becomes a voter now, long before a silent voter would be replaced automatically.
     installation.wait_until_healthy();
 }
@@ -146,7 +142,7 @@ fn members_with_damaged_databases_fetch_them_from_the_others() {
     }
     until("the databases to be replaced", || {
         let is_damaged = |path: &PathBuf| std::fs::read(path).is_ok_and(|bytes| bytes.starts_with(&[0xa5]));
-        (!damaged.iter().any(is_damaged)).then_some(())
+        !damaged.iter().any(is_damaged)
     });
     installation.wait_until_healthy();
     assert_eq!(ids(&installation), before, "the nodes keep their ids");
@@ -156,7 +152,7 @@ fn members_with_damaged_databases_fetch_them_from_the_others() {
 /// Retires all dead nodes, which are the old identities of machines that lost their disks. Returns how many were
 /// retired.
 pub(crate) fn retire_dead_nodes(installation: &Installation) -> usize {
-    let nodes = nodes(installation).unwrap_or_default();
+    let nodes = installation.nodes().unwrap_or_default();
     let dead = nodes.iter().filter(|node| node["state"] == "dead");
     let retire = |node: &Value| {
         let number = format!("alpha/{}", node["node"]);
@@ -166,5 +162,5 @@ pub(crate) fn retire_dead_nodes(installation: &Installation) -> usize {
 }
 
 fn ids(installation: &Installation) -> Vec<u64> {
-    nodes(installation).unwrap_or_default().iter().filter_map(|node| node["node"].as_u64()).collect()
+    installation.nodes().unwrap_or_default().iter().filter_map(|node| node["node"].as_u64()).collect()
 }

@@ -75,7 +75,7 @@ async fn inline_files_move_to_a_cluster_despite_leader_deaths() {
         installation.wait_until_healthy();
         let first = KEPT + round * MOVED;
         for_each(first..first + MOVED, async |number| store(&client, number).await).await;
-        until(&format!("a process to reach {point}"), || (installation.start_missing() > 0).then_some(()));
+        until(&format!("a process to reach {point}"), || installation.start_missing() > 0);
         restart_all(&mut installation, role, &[]);
         let moved = (round + 1) * MOVED;
         until(&format!("{moved} files in the cluster, and no other chunk, after {point}"), || {

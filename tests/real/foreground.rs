@@ -40,7 +40,7 @@ fn foreground_up_survives_a_replaced_binary_and_a_second_up() {
     let before = pid(&installation, "alpha-1").unwrap();
     signal(before, "KILL");
     until("the node to be started again", || pid(&installation, "alpha-1").filter(|now| *now != before));
-    until("the notice about the replaced binary", || log_contains(&log, "the dbfs binary was replaced").then_some(()));
+    until("the notice about the replaced binary", || log_contains(&log, "the dbfs binary was replaced"));
     installation.leader_of("alpha");
 
     // A process that cannot start is retried after a pause, or when another `dbfs up` asks for it.
@@ -48,7 +48,7 @@ fn foreground_up_survives_a_replaced_binary_and_a_second_up() {
     let whole = std::fs::read_to_string(&config).unwrap();
     std::fs::write(&config, "chunkserver: {colour: red}\n").unwrap();
     signal(pid(&installation, "alpha-1").unwrap(), "KILL");
-    until("the report that the node keeps failing", || log_contains(&log, "keeps failing").then_some(()));
+    until("the report that the node keeps failing", || log_contains(&log, "keeps failing"));
     let data = installation.data();
     let up = ["up", "--data", data.to_str().unwrap()];
     let ran = installation.run(up);

@@ -7,8 +7,6 @@ use std::process::Command;
 
 use dbfs_tests::{Installation, Ran, Shape, skip, until};
 
-use crate::paused_upload::nodes;
-
 const SMALL: [(&str, &str); 2] =
     [("DBFS__CHUNKSERVER__STORE__SEGMENT_BYTES", "16MiB"), ("DBFS__CHUNKSERVER__STORE__RESERVE_BYTES", "16MiB")];
 
@@ -69,10 +67,7 @@ fn a_full_disk_takes_no_chunks_until_there_is_room() {
     };
     let digest = installation.generate(5 << 20, 1);
     let upload = |path: &str| drop(installation.run(["upload", &installation.source(), path]).ok());
-    let copies = || {
-        let nodes = nodes(&installation)?;
-        nodes.iter().find(|node| node["name"] == "alpha-3")?["copies"].as_u64()
-    };
+    let copies = || installation.node("alpha-3")?["copies"].as_u64();
     // A disk this small gets about one chunk in 30.
     let many = installation.generate_directory("many", 32, |_| 40_000);
     let upload_many = || drop(installation.run(["upload", "-r", many.to_str().unwrap(), "/admin/many"]).ok());
@@ -86,7 +81,7 @@ fn a_full_disk_takes_no_chunks_until_there_is_room() {
     // Other nodes store the chunks that this node refuses, even before the leader knows that the disk is full.
     (0..6).for_each(|number| upload(&format!("/admin/{number}")));
     until("the status to report the full disk", || {
-        installation.run(["status"]).out.contains("alpha-3 takes no new data").then_some(())
+        installation.run(["status"]).out.contains("alpha-3 takes no new data")
     });
     // Check placements, not the node's copy count: rebalancing moves copies off a full disk.
     upload_many();
@@ -103,7 +98,7 @@ fn a_full_disk_takes_no_chunks_until_there_is_room() {
     installation.wait_until_healthy();
     until("the disk to be used again", || {
         upload_many();
-        (copies() > before).then_some(())
+        copies() > before
     });
     installation.assert_download("/admin/1", &digest);
 }
@@ -147,13 +142,12 @@ fn deleting_small_files_frees_a_full_metadata_disk() {
         round += 1;
         let refused = upload(&format!("/admin/small/{round}")).err.contains("E_NO_SPACE");
         let status = installation.run(["status", "--check"]);
-        (refused && state_size_bytes(data) > 40 << 20 && status.code == 5 && status.out.contains("supernode-1"))
-            .then_some(())
+        refused && state_size_bytes(data) > 40 << 20 && status.code == 5 && status.out.contains("supernode-1")
     });
 
     installation.run(["delete", "-r", "--permanent", "--yes", "/admin/small"]).ok();
-    until("the database to shrink", || (state_size_bytes(data) < 8 << 20).then_some(()));
-    until("uploads to work again", || (upload("/admin/again").code == 0).then_some(()));
+    until("the database to shrink", || state_size_bytes(data) < 8 << 20);
+    until("uploads to work again", || upload("/admin/again").code == 0);
 }
 
 /// The total length of the state machine's databases in the data directory of a supernode.

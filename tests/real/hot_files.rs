@@ -35,15 +35,15 @@ async fn a_hot_file_has_further_copies_until_it_is_cold() {
     until("two extra copies of each chunk", || copies("/admin/hot") == Some(8));
     eprintln!("four copies after {:.1?}", clock.now().since(begun));
     let serves = |node: u32| installation.metric(&format!("alpha-{node}"), "dbfs_data_gets_total") > 9.0;
-    until("every node to serve the hot file", || (1..=4).all(serves).then_some(()));
+    until("every node to serve the hot file", || (1..=4).all(serves));
     let of_cache = |metric: &str| -> f64 {
         (1..=4).map(|node| installation.metric_with(&format!("alpha-{node}"), metric, "hot_chunks")).sum()
     };
-    until("reads from memory", || (of_cache("dbfs_cache_hits_total") > 0.0).then_some(()));
+    until("reads from memory", || of_cache("dbfs_cache_hits_total") > 0.0);
     assert_eq!(copies("/admin/cold"), Some(4));
     assert!(!reading.is_finished(), "no read fails");
     reading.abort();
     until("the extra copies to be dropped", || copies("/admin/hot") == Some(4));
-    until("the chunks to leave the memory cache", || (of_cache("dbfs_cache_bytes") == 0.0).then_some(()));
+    until("the chunks to leave the memory cache", || of_cache("dbfs_cache_bytes") == 0.0);
     installation.run(["download", "/admin/hot", "-"]).ok();
 }

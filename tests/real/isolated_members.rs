@@ -55,8 +55,8 @@ fn status_at_an_isolated_supernode_blames_the_isolated_members() {
     for member in &isolated {
         installation.process(member).kill();
     }
-    until("stopped servers to have no broken links", || {
-        installation.status().filter(|status| status["health"] == "degraded" && status["broken_links"][0].is_null())
+    installation.wait_for_status("stopped servers to have no broken links", |status| {
+        status["health"] == "degraded" && status["broken_links"][0].is_null()
     });
 }
 
@@ -70,7 +70,7 @@ fn broken_link_from_a_cluster_to_a_supernode_is_reported_until_it_is_repaired() 
     let cut = Rule { from: Some("alpha-1".to_owned()), to: Some(target.clone()), effect: Effect::Cut };
     relay.set(&installation, vec![cut]);
     let text = format!("node alpha-1 of cluster alpha cannot connect to {target} at {address}");
-    until("the broken link", || installation.status().filter(|status| status["problems"].to_string().contains(&text)));
+    installation.wait_for_status("the broken link", |status| status["problems"].to_string().contains(&text));
     let count = || installation.metric_with(&installation.leader_of("names"), "dbfs_broken_links", "control");
     until("the metric", || count() > 0.0);
     relay.set(&installation, Vec::new());

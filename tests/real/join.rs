@@ -4,8 +4,6 @@ use std::process::Stdio;
 
 use dbfs_tests::{Foreground, Installation, Shape, own_ports, until};
 
-use crate::paused_upload::nodes;
-
 #[test]
 fn a_node_is_added_by_one_command_and_started() {
     let installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, &[]);
@@ -28,7 +26,7 @@ fn a_node_is_added_by_one_command_and_started() {
     command.args(["chunkserver", "--config", &format!("{directory}/config.yaml")]);
     let _node = Foreground(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
     until("the new node to be live", || {
-        let added = nodes(&installation)?.into_iter().find(|node| node["name"] == "alpha-4")?;
+        let added = installation.node("alpha-4")?;
         (added["state"] == "live" && added["load"]["free_bytes"].as_u64()? > 0).then_some(())
     });
 }

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
-use dbfs_tests::{Installation, Process, Shape, peak_memory_of, until, within, write_generated};
+use dbfs_tests::{Installation, Process, Shape, peak_memory_of, within, write_generated};
 
 const SIZE: u64 = 3 << 28;
 const MIB: u64 = 1 << 20;
@@ -62,7 +62,7 @@ fn memory_stays_flat_and_bytes_go_straight_to_their_nodes() {
         assert!(through < CONTROL_BYTES_MAX, "{through} bytes passed the control plane of {}", process.name);
     }
     assert_bytes_forwarded_once(&installation);
-    until("both transfers to be counted", || (installation.status()?["files"] == 2).then_some(()));
+    installation.wait_for_status("both transfers to be counted", |it| it["files"] == 2);
 }
 
 /// Bytes that a process has received and sent on the control plane.

@@ -37,7 +37,7 @@ async fn each_of_many_operations_has_its_own_outcome() {
     let installation = Installation::start(Shape::ONE_CLUSTER);
     let supernodes = || installation.processes[..3].iter().map(|process| process.name.as_str());
     let has_index = |name| installation.metric(name, "dbfs_search_index_ready") > 0.0;
-    until("the search indexes", || supernodes().all(has_index).then_some(()));
+    until("the search indexes", || supernodes().all(has_index));
     let client = &connect(&installation).await;
     for_each(0..FILES, async |number| store(client, &path(number), number).await).await;
     assert_eq!(search(client, "499").await, [path(499), path(1499)]);

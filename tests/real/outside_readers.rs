@@ -29,7 +29,7 @@ fn upload(installation: &Installation, seed: u64) -> (String, String) {
 fn reader_is_refused_beside_a_server_and_harmless_after_a_crash() {
     let mut installation = Installation::start(Shape::SMALLEST);
     let mut files = vec![upload(&installation, 1)];
-    until("the search index", || databases(&installation).iter().any(|it| it.ends_with("search.db")).then_some(()));
+    until("the search index", || databases(&installation).iter().any(|it| it.ends_with("search.db")));
     files.push(upload(&installation, 2));
     let all = databases(&installation);
     assert!(all.len() >= 5, "{all:?}");

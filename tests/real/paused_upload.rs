@@ -4,7 +4,6 @@ use std::io::{Read, Write};
 use std::process::{Child, Stdio};
 
 use dbfs_tests::{Installation, Ran};
-use serde_json::Value;
 
 use crate::settings::CHUNK;
 
@@ -42,11 +41,4 @@ impl PausedUpload {
         drop(pipe);
         Ran::from(self.child.wait_with_output().unwrap())
     }
-}
-
-/// All nodes of all clusters, from `status`.
-pub(crate) fn nodes(installation: &Installation) -> Option<Vec<Value>> {
-    let status = installation.status()?;
-    let clusters = status["clusters"].as_array()?.clone();
-    Some(clusters.iter().flat_map(|cluster| cluster["nodes"].as_array().cloned().unwrap_or_default()).collect())
 }

@@ -29,7 +29,7 @@ fn short_streams_fit_the_reported_room_and_leave_nothing_allocated() {
         installation.wait_until_healthy();
     }
     let room = |status: &serde_json::Value| status["space"]["room_bytes"].as_u64().unwrap_or(0);
-    until("the room of the small disks", || installation.status().filter(|it| (24..64).contains(&(room(it) / MIB))));
+    installation.wait_for_status("the room of the small disks", |it| (24..64).contains(&(room(it) / MIB)));
     installation.generate(2 * MIB, 1);
 
     let uploads = Vec::from_iter((0..8).map(|number| {
@@ -39,5 +39,5 @@ fn short_streams_fit_the_reported_room_and_leave_nothing_allocated() {
     }));
 
     uploads.into_iter().for_each(|upload| drop(upload.join().unwrap().ok()));
-    until("the unused space to be freed", || (segment_bytes(&installation.data()) < 48 * MIB).then_some(()));
+    until("the unused space to be freed", || segment_bytes(&installation.data()) < 48 * MIB);
 }

@@ -182,8 +182,7 @@ async fn run_strategy(hostile: &mut HostileClient, strategy: Strategy, round: u6
 }
 
 fn used_bytes(installation: &Installation) -> u64 {
-    let read = || installation.status()?["clusters"][0]["load"]["used_bytes"].as_u64();
-    until("the space in use", read)
+    until("the space in use", || installation.status()?["clusters"][0]["load"]["used_bytes"].as_u64())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -225,8 +224,6 @@ async fn quota_limits_disk_usage() {
         assert!(most <= bound, "{strategy:?}: {} MiB", (most - expected) / MIB);
         assert!(most > expected, "{strategy:?}: the hostile client stored nothing");
         hostile.delete().await;
-        until(&format!("the space used by {strategy:?} to be freed"), || {
-            (used_bytes(&installation) <= expected).then_some(())
-        });
+        until(&format!("the space used by {strategy:?} to be freed"), || used_bytes(&installation) <= expected);
     }
 }

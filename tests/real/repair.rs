@@ -9,7 +9,6 @@ use dbfs_tests::{Installation, Shape, digest_of, until};
 use serde_json::Value;
 use walkdir::WalkDir;
 
-use crate::paused_upload::nodes;
 use crate::settings::{CHUNK, DEAD_SOON, DROP_SOON, Overrides, SCRUB_SOON, SMALL_CHUNKS, SMALL_SEGMENTS};
 
 /// Starts an installation with one supernode, small chunks and segments, and the given timers.
@@ -46,7 +45,7 @@ fn outage_suspends_repair_until_an_administrator_forces_it() {
     );
     let files = installation.generate_directory("files", 40, |_| 40_000);
     installation.run(["upload", "-r", files.to_str().unwrap(), "/admin/files"]).ok();
-    let (leader, all) = (installation.leader_of("alpha"), until("the nodes", || nodes(&installation)));
+    let (leader, all) = (installation.leader_of("alpha"), until("the nodes", || installation.nodes()));
     let mut others: Vec<&Value> = all.iter().filter(|node| node["name"] != leader.as_str()).collect();
     others.sort_by_key(|node| node["voter"] == true);
     let names: Vec<&str> = others.iter().map(|node| node["name"].as_str().unwrap()).collect();
@@ -55,20 +54,18 @@ fn outage_suspends_repair_until_an_administrator_forces_it() {
     installation.run(["heal", "pause"]).ok();
     lost.iter().for_each(|name| installation.process(name).kill());
     until("both nodes to be declared dead", || {
-        (nodes(&installation)?.iter().filter(|node| node["state"] == "dead").count() == 2).then_some(())
+        (installation.nodes()?.iter().filter(|node| node["state"] == "dead").count() == 2).then_some(())
     });
     let sum = |metric| left.iter().map(|node| installation.metric(node, metric)).sum::<f64>();
     let before = sum("dbfs_data_copied_bytes_total");
     installation.run(["heal", "start"]).ok();
-    until("the outage to be shown", || {
-        installation.run(["status"]).out.contains("2 of 5 nodes were lost").then_some(())
-    });
+    until("the outage to be shown", || installation.run(["status"]).out.contains("2 of 5 nodes were lost"));
     // Let each node send several heartbeats, because any repair work would be offered in the replies.
     let steps = sum("dbfs_loop_steps_total");
-    until("more steps of the background loops", || (sum("dbfs_loop_steps_total") > steps + 100.0).then_some(()));
+    until("more steps of the background loops", || sum("dbfs_loop_steps_total") > steps + 100.0);
     assert_eq!(sum("dbfs_data_copied_bytes_total"), before);
     installation.run(["heal", "start", "--force"]).ok();
-    until("copies to be made", || (sum("dbfs_data_copied_bytes_total") > before).then_some(()));
+    until("copies to be made", || sum("dbfs_data_copied_bytes_total") > before);
 }
 
 #[test]
@@ -80,7 +77,7 @@ fn chunks_of_a_dead_node_are_repaired_and_surplus_is_dropped_on_its_return() {
     let victim = &installation.follower_of("alpha");
     installation.process(victim).kill();
     until("every chunk to be fully replicated", || {
-        let victim = nodes(&installation)?.into_iter().find(|node| node["name"] == *victim)?;
+        let victim = installation.node(victim)?;
         let cluster = installation.status()?["clusters"][0].clone();
         (victim["state"] == "dead" && cluster["under_replicated_chunks"] == 0).then_some(())
     });
@@ -126,7 +123,7 @@ fn a_node_returns_while_it_is_replaced() {
     // Check a counter, because all copying can begin and end between two reports of the cluster.
     let others = ["alpha-1", "alpha-2", "alpha-3"].into_iter().filter(|name| name != victim);
     let has_copied = |name| installation.metric(name, "dbfs_data_copied_bytes_total") > 0.0;
-    until("copies to have begun", || others.clone().any(has_copied).then_some(()));
+    until("copies to have begun", || others.clone().any(has_copied));
     installation.restart(victim, &[]);
     installation.wait_until_healthy();
     wait_for_two_copies(&installation, "/admin/f", "");
@@ -263,7 +260,7 @@ fn missing_copies_reported_by_readers_are_repaired() {
         until(&format!("two copies of {name:?}"), || {
             let nodes = ["alpha-1", "alpha-2", "alpha-3"].map(|node| installation.data().join(node));
             let copies = nodes.iter().filter(|node| find(node, &page).is_some()).count();
-            (copies == 2).then_some(())
+            copies == 2
         });
     }
 }
@@ -283,7 +280,7 @@ fn a_damaged_copy_is_replaced() {
         // A hedged read may use the other copy, so repeat until a read finds the damage.
         until(&format!("the damaged copy on {node} to be replaced"), || {
             installation.assert_download("/admin/f", &digest);
-            find(&installation.data().join(&node), &damaged).is_none().then_some(())
+            find(&installation.data().join(&node), &damaged).is_none()
         });
     }
     installation.wait_until_healthy();
@@ -297,8 +294,6 @@ fn scrubbing_finds_and_replaces_unread_corruption() {
     let page = std::fs::read(installation.source()).unwrap()[..4096].to_vec();
     let node = holders(&installation, "/admin/f").unwrap()[0][0].clone();
     let damaged = damage(&installation, &node, &page);
-    until("the damaged copy to be replaced", || {
-        find(&installation.data().join(&node), &damaged).is_none().then_some(())
-    });
+    until("the damaged copy to be replaced", || find(&installation.data().join(&node), &damaged).is_none());
     wait_for_two_copies(&installation, "/admin/f", "");
 }

@@ -5,15 +5,9 @@ use std::path::{Path, PathBuf};
 use dbfs_tests::{Installation, Shape, until};
 use serde_json::Value;
 
-use crate::paused_upload::nodes;
-
 /// A long failure timeout, so that the node's absence triggers no repair.
 const PATIENT: [(&str, &str); 2] =
     [("DBFS__CHUNKSERVER__STORE__SEGMENT_BYTES", "64MiB"), ("DBFS__CHUNKSERVER__TIMINGS__DEAD_AFTER", "600s")];
-
-fn node(installation: &Installation, name: &str) -> Option<Value> {
-    nodes(installation)?.into_iter().find(|node| node["name"] == name)
-}
 
 /// Deletes everything that the node `name` stores, except its chunks.
 fn lose_metadata(installation: &Installation, name: &str) {
@@ -36,15 +30,15 @@ fn reset(installation: &Installation, name: &str, more: &[&str]) -> dbfs_tests::
 /// Waits until the status reports `copies` copies in total, and returns the status of the node `name`.
 fn wait_for_copy_count(installation: &Installation, copies: u64, name: &str) -> Value {
     until("all copies to be counted", || {
-        let counted = nodes(installation)?.iter().filter_map(|node| node["copies"].as_u64()).sum::<u64>();
-        if counted == copies { node(installation, name) } else { None }
+        let counted = installation.nodes()?.iter().filter_map(|node| node["copies"].as_u64()).sum::<u64>();
+        if counted == copies { installation.node(name) } else { None }
     })
 }
 
 /// Waits until the node is live and a voter again, with the same id and number of copies.
 fn wait_until_back(installation: &Installation, name: &str, before: &Value) {
     until(&format!("{name} to rejoin with its chunks"), || {
-        let now = node(installation, name)?;
+        let now = installation.node(name)?;
         let is_same = ["node", "copies"].iter().all(|field| now[field] == before[field]);
         (is_same && now["state"] == "live" && now["voter"] == true).then_some(())
     });

@@ -164,7 +164,7 @@ fn up_restarts_an_existing_installation_and_down_stops_it() {
     assert_private_permissions(&data);
     let data = data.to_str().unwrap();
     installation.run(["down", "--data", data]).ok();
-    until("all processes to exit", || installation.processes.iter().all(|process| !process.is_running()).then_some(()));
+    until("all processes to exit", || installation.processes.iter().all(|process| !process.is_running()));
     assert_eq!(installation.run(["stat", "/admin/kept"]).code, 5);
     let up = installation.run(["up", "--detach", "--data", data]);
     installation.processes.clear();
@@ -228,10 +228,7 @@ fn without_a_majority_commands_end_soon(installation: &mut Installation) {
         assert_eq!(ran.code, 5, "{ran:?}");
     };
     list_is_unavailable();
-    let status = until("status to report the loss of quorum", || {
-        let status = installation.status()?;
-        (status["health"] == "unavailable").then_some(status)
-    });
+    let status = installation.wait_for_status("the loss of quorum", |status| status["health"] == "unavailable");
     assert!(status["names"]["leader"].is_null(), "{status}");
     list_is_unavailable();
     // Only the quorum probe fails: the process is alive and serving, so a restart would not help.

@@ -207,7 +207,7 @@ async fn a_login_that_has_ended_is_refused_everywhere() {
     assert_eq!(served, good.len() - 2, "{good:#?}");
     let mut transfers = [["upload", &source, "/disabled/late"], ["download", "/disabled/file", "-"]]
         .map(|arguments| spawn_slow_command(&installation, "disabled", &arguments));
-    until("the upload to start", || (installation.status()?["uploads_open"] == 2).then_some(()));
+    installation.wait_for_status("the upload to start", |it| it["uploads_open"] == 2);
     installation.run(["user", "disable", "disabled"]).ok();
     disabled.wait_until_revoked(&installation).await;
     for transfer in &mut transfers {
@@ -223,7 +223,7 @@ async fn a_login_that_has_ended_is_refused_everywhere() {
     let mut passwd = installation.command();
     passwd.env("DBFS_NEW_PASSWORD", "another password that is long enough");
     passwd.args(["user", "passwd", "changed"]);
-    until("a new leader", || passwd.output().unwrap().status.success().then_some(()));
+    until("a new leader", || passwd.output().unwrap().status.success());
     changed.wait_until_revoked(&installation).await;
 
     // Logging out revokes only that login.

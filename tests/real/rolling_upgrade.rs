@@ -84,7 +84,7 @@ pub(crate) fn wait_for_new_levels(installation: &Installation, names: &[String])
             let level = installation.metric(name, LEVEL);
             level > 0.0 && level == installation.metric(name, LEVEL_KNOWN)
         };
-        names.iter().all(is_raised).then_some(())
+        names.iter().all(is_raised)
     });
 }
 
@@ -111,7 +111,7 @@ fn check_downgrade(installation: &mut Installation, name: &str, previous: &Path,
         installation.wait_until_healthy();
         return;
     }
-    until(&format!("{name} to refuse newer data"), || installation.process(name).has_exited().then_some(()));
+    until(&format!("{name} to refuse newer data"), || installation.process(name).has_exited());
     let said = installation.log_of(name).split_off(before);
     assert!(said.contains("upgrade this member"), "{said}");
     installation.process(name).program = dbfs_binary();

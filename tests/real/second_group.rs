@@ -19,9 +19,7 @@ fn a_cluster_refuses_a_second_names_group_and_keeps_working() {
     installation.restart("alpha-1", &[]);
     until("the node to log the second group", || logged("refusing a supernode of another names group"));
     let conflict = format!("{} belongs to another names group", installation.process("supernode-1").control);
-    until("status to report the second group", || {
-        installation.status()?["problems"].to_string().contains(&conflict).then_some(())
-    });
+    installation.wait_for_status("the second group", |status| status["problems"].to_string().contains(&conflict));
     let doctor = installation.run(["doctor"]);
     assert!(doctor.out.contains("another names group"), "{doctor:?}");
 

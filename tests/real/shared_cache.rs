@@ -39,7 +39,7 @@ impl Redis {
             return None;
         };
         let redis = Self { process: Foreground(process), port };
-        until("Redis to answer", || redis.run(&["PING"]).contains("PONG").then_some(()));
+        until("Redis to answer", || redis.run(&["PING"]).contains("PONG"));
         Some(redis)
     }
 
@@ -92,7 +92,7 @@ async fn the_shared_cache_changes_nothing_but_speed() {
     let grows = |what: &str, count: fn(CacheCounts) -> u64, cause: &mut dyn FnMut()| {
         let before = count(client.cache_counts().unwrap());
         cause();
-        until(what, || (count(client.cache_counts().unwrap()) > before || load.is_finished()).then_some(()));
+        until(what, || count(client.cache_counts().unwrap()) > before || load.is_finished());
         assert!(!load.is_finished(), "a read has failed while the test waited for {what}");
     };
     let is_filled = |redis: &Redis| (redis.run(&["DBSIZE"]).trim() == FILES.to_string()).then_some(());
@@ -112,7 +112,7 @@ async fn the_shared_cache_changes_nothing_but_speed() {
     let CacheCounts { hits, misses, wrong, unavailable } = client.cache_counts().unwrap();
     for (outcome, count) in [("hit", hits), ("miss", misses), ("wrong", wrong), ("unavailable", unavailable)] {
         let shown = || installation.metric_with("supernode-1", "dbfs_shared_cache_lookups_total", outcome);
-        until("the metrics to show the look-ups", || (shown() > 0.0).then_some(()));
+        until("the metrics to show the look-ups", || shown() > 0.0);
         assert!(shown() <= count as f64, "{outcome}");
     }
 
@@ -151,13 +151,13 @@ fn check_tls_and_warnings(installation: &Installation) {
         until(reason, || {
             let ran = run(url, "cat");
             assert!(ran.out.as_bytes() == content(9) && !ran.err.contains("secret"), "{}", ran.err);
-            ran.err.contains(reason).then_some(())
+            ran.err.contains(reason)
         });
     };
     let url = format!("rediss://dbfs:secret@127.0.0.1:{tls_port}?cert={cert}&key={key}&ca={ca}");
     until("an entry to be stored over TLS", || {
         run(&url, "cat");
-        (redis.run(&["DBSIZE"]).trim() == "1").then_some(())
+        redis.run(&["DBSIZE"]).trim() == "1"
     });
     warns(&url.replace(":secret@", ":other-secret@"), "rejected the user name or the password");
     warns(&url.replace(&ca, installation.data().join("ca/ca.pem").to_str().unwrap()), "private CA");

@@ -67,7 +67,7 @@ fn foreground_installation_stops_on_signals() {
 
     // Interrupts `dbfs up` before the installation is ready.
     let starting = Running::start(interruptible(&up));
-    until("a process of the installation", || has_process_using(&data.join("supernode-1")).then_some(()));
+    until("a process of the installation", || has_process_using(&data.join("supernode-1")));
     starting.signal("INT");
     assert_eq!(starting.wait_for_exit_code(), Some(130));
     assert!(!has_process_using(&data));
@@ -98,7 +98,7 @@ fn interrupt_a_benchmark(installation: &Installation) {
     let mut command = installation.command();
     let benchmark = Running::start(interruptible(command.args(["bench", "--small", "--files", "1000000"])));
     let stored = || installation.run(["list", "/admin"]).ok().out;
-    until("the benchmark to begin", || stored().contains("bench-").then_some(()));
+    until("the benchmark to begin", || stored().contains("bench-"));
     benchmark.signal("INT");
     assert_eq!(benchmark.wait_for_exit_code(), Some(130));
     assert_eq!(stored(), "");

@@ -92,7 +92,7 @@ fn restore_matches_its_dry_run(user: &Actor, local: &str) {
 
 fn bucket_is_deleted_with_its_snapshots_unless_one_is_locked(user: &Actor) {
     user.ok("bucket set snap --snapshots daily=2");
-    until("a scheduled snapshot", || user.rows("snapshot list").iter().any(|it| it["period"] == "daily").then_some(()));
+    until("a scheduled snapshot", || user.rows("snapshot list").iter().any(|it| it["period"] == "daily"));
     user.create_key("").script.exits(4, "snapshot delete --yes snap s");
     assert!(user.exits(2, "bucket delete --force snap").err.contains("s, before-restore-"));
     user.ok("bucket delete --force --yes snap");

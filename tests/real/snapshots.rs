@@ -25,8 +25,8 @@ fn path(text: &str) -> RemotePath {
 /// Deletes `file` permanently, and waits until the snapshots hold at least `bytes`.
 pub(crate) fn leave_to_snapshots(installation: &Installation, file: &str, bytes: u64) {
     installation.run(["delete", "-r", "--permanent", "--yes", file]).ok();
-    until("only snapshots to hold the data", || {
-        installation.status().is_some_and(|status| status["snapshots"]["held_bytes"].as_u64() >= Some(bytes))
+    installation.wait_for_status("only snapshots to hold the data", |status| {
+        status["snapshots"]["held_bytes"].as_u64() >= Some(bytes)
     });
 }
 

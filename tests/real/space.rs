@@ -34,7 +34,7 @@ pub(crate) fn space_of(installation: &Installation) -> Option<Value> {
 fn upload_during_a_pause(installation: &mut Installation, node: &str, path: &str) {
     let pid = installation.process(node).pid.unwrap();
     signal(pid, "STOP");
-    until("the room to vanish", || installation.status().filter(|status| status["space"]["room_bytes"] == 0));
+    installation.wait_for_status("the room to vanish", |status| status["space"]["room_bytes"] == 0);
     let mut command = installation.command();
     command.args(["upload", &installation.source(), path]).env("DBFS_LOG", "debug").stderr(Stdio::piped());
     let mut upload = command.spawn().unwrap();

@@ -62,9 +62,9 @@ fn admin_transfers_leadership_and_replaces_a_supernode() {
         installation.run(["cluster", "transfer-leader", "--dry-run", group]).ok();
         assert_eq!(installation.leader_of(shown), before);
         installation.run(["cluster", "transfer-leader", group]).ok();
-        until("another leader", || (installation.leader_of(shown) != before).then_some(()));
+        until("another leader", || installation.leader_of(shown) != before);
         installation.run(["cluster", "transfer-leader", group, &before]).ok();
-        until("the original leader to regain leadership", || (installation.leader_of(shown) == before).then_some(()));
+        until("the original leader to regain leadership", || installation.leader_of(shown) == before);
     }
     let removal = installation.run(["cluster", "remove-voter", "supernodes", "supernode-1"]);
     removal.refuses("no other member can take its vote");
@@ -101,13 +101,11 @@ fn admin_transfers_leadership_and_replaces_a_supernode() {
     assert_eq!(listed.out.lines().count(), uploaded);
 
     installation.run(["node", "decommission", "--yes", "--revoke", &victim]).ok();
-    until("the old supernode to leave the names group", || {
-        let status = installation.status()?;
-        let members = status["names"]["members"].as_array()?;
-        members.iter().all(|member| member["name"] != victim.as_str()).then_some(())
+    installation.wait_for_status("the old supernode to leave the names group", |status| {
+        status["names"]["members"].as_array().is_some_and(|all| all.iter().all(|member| member["name"] != victim))
     });
     installation.restart(&victim, &[]);
-    until("the retired process to exit", || installation.process(&victim).has_exited().then_some(()));
+    until("the retired process to exit", || installation.process(&victim).has_exited());
     let log = installation.log_of(&victim);
     assert!(log.contains("was retired from the group permanently"), "{log}");
     installation.wait_until_healthy();

@@ -35,7 +35,7 @@ pub(crate) fn check_top_restores_terminal(installation: &Installation) {
         }
     });
     let text = || String::from_utf8_lossy(&shown.lock().unwrap()).into_owned();
-    until("top to show the node", || text().contains("alpha-1").then_some(()));
+    until("top to show the node", || text().contains("alpha-1"));
     keyboard.write_all(b"q").unwrap();
     until("top to exit", || terminal.try_wait().unwrap());
     reading.join().unwrap();

@@ -31,7 +31,7 @@ fn wait_until_logged(installation: &Installation, steps: &[&str]) {
     until("each step to be logged with the id", || {
         let logs = installation.logs();
         let lines: Vec<&str> = logs.lines().filter(|line| line.contains(TRACE)).collect();
-        steps.iter().all(|step| lines.iter().any(|line| line.contains(step))).then_some(())
+        steps.iter().all(|step| lines.iter().any(|line| line.contains(step)))
     });
 }
 

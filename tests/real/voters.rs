@@ -7,7 +7,6 @@ use dbfs_tests::{Foreground, Installation, Ran, Shape, own_ports, until};
 use serde_json::json;
 
 use crate::kv::setup::{create_store, rows};
-use crate::paused_upload::nodes;
 
 /// Adds the server `name` to `group` with `dbfs node join`, and starts it as if on the machine `host`.
 fn join(installation: &Installation, group: &str, name: &str, host: &str) -> Foreground {
@@ -35,14 +34,14 @@ fn log_in(installation: &Installation) {
     Ran::of(installation.command().arg("login").env("DBFS_PASSWORD", installation.admin_password())).ok();
 }
 
-fn wait_for_live_nodes(installation: &Installation, count: usize) {
+pub(crate) fn wait_for_live_nodes(installation: &Installation, count: usize) {
     until("the nodes to be live", || {
-        nodes(installation).is_some_and(|nodes| nodes.iter().filter(|node| node["state"] == "live").count() == count)
+        installation.nodes().is_some_and(|nodes| nodes.iter().filter(|node| node["state"] == "live").count() == count)
     });
 }
 
 fn voters(installation: &Installation) -> BTreeSet<String> {
-    let nodes = until("the nodes", || nodes(installation));
+    let nodes = until("the nodes", || installation.nodes());
     nodes.iter().filter(|node| node["voter"] == true).map(|node| node["name"].as_str().unwrap().to_owned()).collect()
 }
 
@@ -63,7 +62,7 @@ fn all_groups_survive_the_first_host_once_two_more_have_joined() {
     let _servers = ["second", "third"]
         .map(|host| ["supernodes", "alpha"].map(|group| join(&installation, group, &format!("{group}-{host}"), host)));
     wait_for_live_nodes(&installation, 5);
-    until("five supernodes", || installation.status().is_some_and(|it| rows(&it["names"]["members"]).len() == 5));
+    installation.wait_for_status("five supernodes", |it| rows(&it["names"]["members"]).len() == 5);
     // The status must stay degraded until the votes of every group have moved.
     installation.wait_until_healthy();
     log_in(&installation);

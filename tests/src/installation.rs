@@ -379,6 +379,27 @@ impl Installation {
         Some(self.try_run(["status", "--json"])?.json())
     }
 
+    /// Waits until `holds` is true of the status, and returns that status.
+    #[track_caller]
+    pub fn wait_for_status(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
+        until(what, || {
+            let status = self.status()?;
+            transient(if holds(&status) { Ok(status) } else { Err(status.to_string()) })
+        })
+    }
+
+    /// The status of the nodes of all clusters.
+    pub fn nodes(&self) -> Option<Vec<Value>> {
+        let status = self.status()?;
+        let nodes = status["clusters"].as_array()?.iter().filter_map(|cluster| cluster["nodes"].as_array());
+        Some(nodes.flatten().cloned().collect())
+    }
+
+    /// The status of the first node named `name`. After a node has lost its data, two nodes have its name.
+    pub fn node(&self, name: &str) -> Option<Value> {
+        self.nodes()?.into_iter().find(|node| node["name"] == name)
+    }
+
     /// The process `name`.
     ///
     /// # Panics

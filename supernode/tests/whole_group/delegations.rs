@@ -233,7 +233,7 @@ async fn silent_holder_loses_its_delegation_but_write_back_only_when_needed() {
     let creating = Mount::new(&root, 2, "/root/created").await;
     let held = queuing.ask(WriteBack).await.unwrap();
     creating.ask(Create).await.unwrap();
-    eventually("the end of the delegation", async || creating.listed().await.is_empty().then_some(())).await;
+    eventually("the end of the delegation", async || creating.listed().await.is_empty()).await;
 
     let sent = Instant::now();
     assert_eq!(queuing.poll(held).await.unwrap(), [held]);
@@ -266,7 +266,7 @@ async fn turning_delegations_off_ends_those_that_exist() {
     config.timings.delegation_trust = Span::seconds(0);
     let (_, supernode, client, _) = small_with(&installation, config).await;
     let mount = Mount { client, ..mount };
-    eventually("the end of the delegation", async || mount.listed().await.is_empty().then_some(())).await;
+    eventually("the end of the delegation", async || mount.listed().await.is_empty()).await;
     assert_eq!(mount.ask(Read).await, None);
     supernode.stop().await;
 }

@@ -21,7 +21,7 @@ fn restart(installation: &mut Installation, name: &str, meanwhile: impl FnOnce()
     let begun = clock.now();
     installation.restart(name, &[]);
     let address = &installation.process(name).metrics;
-    until("the restarted process to be ready", || is_ready(address).then_some(()));
+    until("the restarted process to be ready", || is_ready(address));
     println!("ready {:.2?} after a restart", clock.now().since(begun));
 }
 

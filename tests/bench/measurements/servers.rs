@@ -71,7 +71,7 @@ pub(crate) async fn measure_small_record_repair() {
     let lost = until("the loss", || Some(lacking()).filter(|chunks| *chunks > 0));
     installation.run(["heal", "start"]).ok();
     let begun = clock.now();
-    until("two copies", || (lacking() == 0).then_some(()));
+    until("two copies", || lacking() == 0);
     println!("{lost} records were copied in {:.1?}", clock.now().since(begun));
 }
 

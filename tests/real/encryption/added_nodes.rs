@@ -9,11 +9,9 @@ use super::{assert_readable, content, files_with_markers, store_markers, text};
 use crate::kv::setup::create_store;
 
 fn wait_for_problems(installation: &Installation) {
-    until("the status to name the servers without a key", || {
-        let problems = installation.status()?["problems"].to_string();
-        let expected = ["node gamma-1 of cluster gamma is not encrypted", "cluster gamma accepts no new files"];
-        expected.iter().all(|text| problems.contains(text)).then_some(())
-    });
+    let expected = ["node gamma-1 of cluster gamma is not encrypted", "cluster gamma accepts no new files"];
+    installation
+        .wait_for_status("the problems", |it| expected.iter().all(|text| it["problems"].to_string().contains(text)));
 }
 
 #[test]

@@ -72,7 +72,7 @@ fn run_server(installation: &Installation, name: &str, environment: &[(&str, &st
     server.args([role, "--config"]).arg(installation.data().join(name).join("config.yaml"));
     let mut child = server.envs(environment.iter().copied()).spawn().unwrap();
     let address = &installation.find(name).metrics;
-    until("the server to exit", || (child.try_wait().unwrap().is_some() || is_ready(address)).then_some(()));
+    until("the server to exit", || child.try_wait().unwrap().is_some() || is_ready(address));
     child.kill().unwrap();
     Ran::from(child.wait_with_output().unwrap())
 }
@@ -94,7 +94,7 @@ fn servers_convert_one_at_a_time_and_then_store_no_markers() {
     let (data, key) = (installation.data(), create_key(&installation, "key"));
     until("the markers to be in every kind of file", || {
         let found = files_with_markers(&data);
-        ["segment-", "log.db", "state-", "search.db", "/kv/"].iter().all(|kind| found.contains(kind)).then_some(())
+        ["segment-", "log.db", "state-", "search.db", "/kv/"].iter().all(|kind| found.contains(kind))
     });
     let backups = data.join("backups");
     let encrypted = [
@@ -109,7 +109,7 @@ fn servers_convert_one_at_a_time_and_then_store_no_markers() {
         let crashed = run_server(&installation, &name, &[encrypted[0], ("DBFS_FAIL_POINTS", point)]);
         assert!(crashed.err.contains("fail point"), "{crashed:?}");
         installation.restart(&name, &encrypted);
-        until("the converted server", || is_ready(&address).then_some(()));
+        until("the converted server", || is_ready(&address));
         installation.wait_until_healthy();
         if name == "alpha-1" {
             assert!(installation.run(["status"]).ok().out.contains("not encrypted (2 servers)"));
@@ -117,7 +117,7 @@ fn servers_convert_one_at_a_time_and_then_store_no_markers() {
             store_markers(&installation, "mixed");
         }
     }
-    until("all servers to report their keys", || all_servers_encrypt(&installation).then_some(()));
+    until("all servers to report their keys", || all_servers_encrypt(&installation));
     store_markers(&installation, "new");
     ["old", "mixed", "new"].iter().for_each(|round| assert_readable(&installation, round));
     until("a scheduled backup", || installation.status()?["backup"]["age_millis"].as_u64());
@@ -167,9 +167,9 @@ fn new_master_key_gets_a_backup_at_once_and_is_reported_without_one() {
 
     let rotated = current(&installation, "rotate");
     restart(&mut installation, "");
-    until("the warning", || (installation.status()?["backup"]["key_without_backup"] == rotated).then_some(()));
+    installation.wait_for_status("the warning", |it| it["backup"]["key_without_backup"] == rotated);
     let is_raised = |line: &str| line.starts_with("dbfs_backup_key_missing") && line.ends_with(" 1");
-    until("the metric", || installation.metrics("supernode-1").lines().any(is_raised).then_some(()));
+    until("the metric", || installation.metrics("supernode-1").lines().any(is_raised));
     for command in [&["status"][..], &["doctor"], &["backup", "list"], &["encryption", "status"]] {
         let ran = installation.run(command);
         assert!((ran.out + &ran.err).contains("no complete backup has the current master key"), "{command:?}");

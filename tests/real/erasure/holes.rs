@@ -21,12 +21,10 @@ fn sparse_file_stays_small_when_copied_and_coded_and_is_salvaged() {
     // Repair makes the third copy.
     fixture.retry("bucket set admin --copies 3");
     fixture.send("upload", FILE, content.clone());
-    until("three replicas", || {
-        fixture.chunks(FILE).iter().all(|chunk| holders(&chunk["copies"]).len() == 3).then_some(())
-    });
-    until("holes in the replicas", || (allocated_bytes(&fixture) < 4 * MIB as u64).then_some(()));
+    until("three replicas", || fixture.chunks(FILE).iter().all(|chunk| holders(&chunk["copies"]).len() == 3));
+    until("holes in the replicas", || allocated_bytes(&fixture) < 4 * MIB as u64);
     fixture.convert("2+2");
-    until("holes in the fragments", || (allocated_bytes(&fixture) < 4 * MIB as u64).then_some(()));
+    until("holes in the fragments", || allocated_bytes(&fixture) < 4 * MIB as u64);
     fixture.assert_readable();
 
     fixture.installation.kill_all();

@@ -106,8 +106,8 @@ async fn restored_supernodes_adopt_later_folds_whose_bases_are_gone() {
         fixture.fold(&path).await;
     }
     fixture.run("trash empty --yes /admin");
-    until("the released bases not to count as lost", || {
-        fixture.installation.status().is_some_and(|status| !status["problems"].to_string().contains("lost"))
+    fixture.installation.wait_for_status("the released bases not to count as lost", |status| {
+        !status["problems"].to_string().contains("lost")
     });
 }
 

@@ -135,7 +135,7 @@ fn truncated_and_refused_uploads_store_nothing() {
     put_chunked(&site.web, &content(3 * MIB), true).expect(413);
     site.web.send("PUT", "/api/v1/files/uploader/file.exe", "").expect(415);
     assert_eq!(site.read_with_cli("/uploader/file.bin"), b"kept");
-    until("the uploads to be aborted", || site.installation.status().is_some_and(|it| it["uploads_open"] == 0));
+    site.installation.wait_for_status("the uploads to be aborted", |it| it["uploads_open"] == 0);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The gateways of `dbfs up`.
 
-use dbfs_tests::{Installation, Process, Shape, until};
+use dbfs_tests::{Installation, Process, Shape};
 use serde_json::Value;
 
 use super::web::Web;
@@ -36,7 +36,7 @@ fn up_adds_gateways_and_down_stops_them() {
         let s3 = installation.s3_url(index);
         assert!(Web::new(&s3).get("/").expect(403).text().contains("<Code>AccessDenied</Code>"));
         assert!(grown.out.contains(&s3));
-        until("the endpoint", || installation.status().filter(|status| status["gateways"][index]["s3_url"] == s3));
+        installation.wait_for_status("the endpoint", |status| status["gateways"][index]["s3_url"] == s3);
         assert!(installation.run(["status"]).ok().out.contains(&s3));
     }
     assert_eq!(installation.run(up("1")).code, 6);

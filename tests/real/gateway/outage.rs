@@ -49,8 +49,7 @@ fn new_leader_lists_a_silent_gateway_but_not_one_that_shut_down() {
     installation.process("gateway-1").kill();
     installation.process(&leader).kill();
 
-    let status =
-        until("a silent gateway", || installation.status().filter(|it| it["gateways"][0]["state"] == "silent"));
+    let status = installation.wait_for_status("a silent gateway", |it| it["gateways"][0]["state"] == "silent");
     assert_eq!(status["gateways"].as_array().unwrap().len(), 1, "{status}");
     assert!(status["problems"].to_string().contains("gateway gateway-1 has sent no heartbeat"), "{status}");
 }

@@ -29,7 +29,7 @@ impl Site {
 #[test]
 fn public_paths_and_chosen_keys_are_managed_through_every_interface() {
     let site = Site::start(1, &ADMIN_KEY);
-    until("the configured key works", || site.accepts_key("minioadmin", "first/secret").then_some(()));
+    until("the configured key works", || site.accepts_key("minioadmin", "first/secret"));
     publish_with_the_cli(&site);
     publish_with_rest(&site);
     choose_keys(&site);

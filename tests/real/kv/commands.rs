@@ -103,11 +103,9 @@ fn binary_keys_and_values(installation: &Installation) {
 fn status_follows_the_nodes(installation: &mut Installation) {
     assert!(run(installation, "status").contains("\nkey-value stores\n  cache  "));
     installation.process("alpha-1").kill();
-    until("the status to show the degraded store", || {
-        let status = installation.status()?;
-        let is_listed =
-            setup::rows(&status["problems"]).contains(&json!("store cache lacks a replica in 1 of 1 shard"));
-        (is_listed && status["stores"][0]["state"] == "degraded").then_some(())
+    let problem = json!("store cache lacks a replica in 1 of 1 shard");
+    installation.wait_for_status("the status to show the degraded store", |status| {
+        setup::rows(&status["problems"]).contains(&problem) && status["stores"][0]["state"] == "degraded"
     });
     installation.process("alpha-2").kill();
     assert_eq!(run(installation, "kv get cache n --stale"), "-10");

@@ -19,7 +19,6 @@ use serde_json::Value;
 use crate::full_disk::SmallDisk;
 use crate::gateway::web::Web;
 use crate::mount::kernel::{Mounted, can_mount};
-use crate::paused_upload::nodes;
 use crate::placement::set_capacity;
 use crate::repair::{damage, holders};
 use crate::webhooks::receiver::{Answer, Receiver};
@@ -140,7 +139,7 @@ fn prometheus_scrapes_all_metrics_and_faults_fire_alerts() {
         if missing.len() < before {
             eprintln!("these return no data yet: {missing:#?}");
         }
-        missing.is_empty().then_some(())
+        missing.is_empty()
     });
     until("the snapshot to be counted", || !prometheus.query("dbfs_snapshots == 1").is_empty());
 
@@ -156,16 +155,16 @@ fn prometheus_scrapes_all_metrics_and_faults_fire_alerts() {
     let other = names.into_iter().find(|name| !holders.contains(&(*name).to_owned())).unwrap();
     let is_firing = |name: &str, node: &str| prometheus.firing().contains(&(name.to_owned(), node.to_owned()));
     let fires = |name: &str, node: &str| {
-        until(&format!("{name} of {node}"), || is_firing(name, node).then_some(()));
+        until(&format!("{name} of {node}"), || is_firing(name, node));
     };
     let (damaged, killed) = (holders[0].as_str(), holders[1].as_str());
     let expected = [("DbfsDiskNearFull", other), ("DbfsCorruptionFound", damaged), ("DbfsMemberDown", killed)];
     assert!(!expected.into_iter().any(|(name, node)| is_firing(name, node)), "{:?}", prometheus.firing());
     if let Some(s3) = &mut s3 {
         let is_failing = || prometheus.firing().iter().any(|(name, _)| name == "DbfsTierFailing");
-        until("the tier to work", || (!is_failing()).then_some(()));
+        until("the tier to work", || !is_failing());
         s3.kill();
-        until("DbfsTierFailing", || is_failing().then_some(()));
+        until("DbfsTierFailing", is_failing);
         s3.restart();
     }
 
@@ -183,7 +182,7 @@ fn prometheus_scrapes_all_metrics_and_faults_fire_alerts() {
     installation.run(["scrub", "start"]).ok();
     fires("DbfsCorruptionFound", damaged);
     until("all nodes to be back", || {
-        let nodes = nodes(&installation)?;
+        let nodes = installation.nodes()?;
         nodes.iter().all(|node| node["state"] == "live" && node["replication"] == "up_to_date").then_some(())
     });
     installation.process(killed).kill();

@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::{LENGTH, Overlay};
 use crate::encryption::{MARKER, files_with_markers};
 use crate::settings::CHUNK;
+use crate::voters::wait_for_live_nodes;
 
 const FILE: &str = "/admin/file";
 
@@ -22,10 +23,9 @@ fn cache_fetches_once_survives_restarts_and_never_serves_stale_or_damaged_data()
         }
     });
     assert_eq!(overlay.fetched_bytes("alpha-1"), LENGTH);
-    until("the status to show the cache", || {
-        let status = overlay.installation.status()?;
-        (status["overlay"]["caches"][0]["used_bytes"].as_u64()? > LENGTH).then_some(())
-    });
+    overlay
+        .installation
+        .wait_for_status("the cache", |it| it["overlay"]["caches"][0]["used_bytes"].as_u64() > Some(LENGTH));
 
     overlay.upload("beta", FILE, LENGTH);
     overlay.wait_for_location("alpha", FILE, ("beta", Some(1), false));
@@ -61,7 +61,7 @@ fn cache_holds_no_plaintext_once_its_node_has_a_master_key() {
         until("the file to be cached", || {
             overlay.run_at("alpha", &format!("download {FILE} {source}"));
             let located = overlay.run_at("alpha", &format!("locate --json {FILE}"));
-            (located.code == 0 && located.json()["cached"] == true).then_some(())
+            located.code == 0 && located.json()["cached"] == true
         });
     };
     fill_cache(&overlay);
@@ -81,12 +81,7 @@ fn cache_holds_no_plaintext_once_its_node_has_a_master_key() {
 fn copies_and_updates_hit_their_unchanged_chunks_but_unrelated_files_do_not() {
     let mut overlay = Overlay::start(2, 3, &[]);
     let fetched = |overlay: &Overlay| (1..=3).map(|node| overlay.fetched_bytes(&format!("alpha-{node}"))).sum::<u64>();
-    until("all nodes to be live", || {
-        let status = overlay.installation.status()?;
-        let clusters = status["clusters"].as_array()?;
-        let nodes = clusters.iter().filter_map(|cluster| cluster["nodes"].as_array()).flatten();
-        (nodes.filter(|node| node["state"] == "live").count() == 6).then_some(())
-    });
+    wait_for_live_nodes(&overlay.installation, 6);
     let mut expected = 0;
     for (path, length) in [("/admin/small", 70_000), (FILE, LENGTH)] {
         let copy = format!("{path}-copy");

@@ -59,7 +59,7 @@ fn restoring_one_backup_twice_reuses_no_ids_and_reclaims_nothing_until_confirmed
         installation.names("alpha").iter().map(count).sum()
     };
     let before = inventories();
-    until("several inventories", || (inventories() > before + 15.0).then_some(()));
+    until("several inventories", || inventories() > before + 15.0);
     // A retried write can leave a surplus replica, which also stays.
     assert!(replicas(&installation) >= 6.0);
 
@@ -152,9 +152,7 @@ fn a_restored_cluster_finds_chunks_that_have_moved_since_the_backup() {
     for name in &holders {
         installation.run(["node", "drain", name]).ok();
     }
-    until("the drains", || {
-        holders.iter().all(|name| installation.metric(name, "dbfs_disk_chunks") == 0.0).then_some(())
-    });
+    until("the drains", || holders.iter().all(|name| installation.metric(name, "dbfs_disk_chunks") == 0.0));
 
     destroy_and_restore(&mut installation, "alpha");
     assert_intact(&installation, "moved");
@@ -220,11 +218,11 @@ fn the_schedule_keeps_the_latest_backups_and_reports_failures() {
     let manual = create(&installation);
     let stored = || entries(manual.parent().unwrap(), "backup-");
     let later = until("a scheduled backup", || stored().into_iter().find(|path| *path > manual));
-    until("its deletion", || (!later.exists()).then_some(()));
+    until("its deletion", || !later.exists());
     assert!(manual.exists());
     installation.kill("alpha");
-    until("a failure", || (installation.metric("supernode-1", "dbfs_backup_failures_total") > 0.0).then_some(()));
-    until("the alert", || (installation.metric("supernode-1", "dbfs_backup_overdue") == 1.0).then_some(()));
+    until("a failure", || installation.metric("supernode-1", "dbfs_backup_failures_total") > 0.0);
+    until("the alert", || installation.metric("supernode-1", "dbfs_backup_overdue") == 1.0);
     assert!(installation.run(["status"]).out.contains("overdue"));
     assert_eq!(stored().len(), 3);
     assert_eq!(

@@ -2,11 +2,11 @@
 
 use std::process::Command;
 
-use dbfs_tests::{Shape, transient};
-use serde_json::json;
+use dbfs_tests::Shape;
+use serde_json::{Value, json};
 
 use super::*;
-use crate::kv::setup::{create_store, replica_directories, wait_until_healthy};
+use crate::kv::setup::{create_store, replica_directories, rows, wait_until_healthy};
 
 /// Copies `directory` of member 2 of `group`, and runs `change` without member 3. Then only member 3 and the copy run.
 fn roll_back(installation: &mut Installation, group: &str, directory: &Path, change: impl FnOnce(&mut Installation)) {
@@ -33,11 +33,8 @@ fn wait_for_entries(installation: &Installation, name: &str) {
 }
 
 fn wait_for_divergence(installation: &Installation, group: &str, member: Option<&str>) {
-    until("the status to name the divergence", || {
-        let all = installation.status()?["divergences"].take();
-        let is_listed = all.as_array()?.iter().any(|it| it["group"] == group && it["member"] == json!(member));
-        transient(if is_listed { Ok(()) } else { Err(all) })
-    });
+    let is_meant = |it: &Value| it["group"] == group && it["member"] == json!(member);
+    installation.wait_for_status("the divergence", |status| rows(&status["divergences"]).iter().any(is_meant));
 }
 
 /// Starts the member with the lost history, which must exit.
@@ -76,9 +73,7 @@ fn rolled_back_supernodes_are_reported_and_lose_no_file() {
         });
     }
     until("the metric", || installation.metric(&installation.leader_of("names"), "dbfs_metadata_divergences") == 2.0);
-    until("both holds", || {
-        installation.status().is_some_and(|it| it["backup"]["unconfirmed"] == json!(["supernodes", "alpha"]))
-    });
+    installation.wait_for_status("both holds", |it| it["backup"]["unconfirmed"] == json!(["supernodes", "alpha"]));
     assert_eq!(report(&installation)["recoverable"][0]["path"], "/admin/late");
 
     let kept = metadata_dir(&installation, "supernode-1");

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::backups::{create, destroy, destroy_and_restore, restore};
 use super::*;
+use crate::voters::wait_for_live_nodes;
 
 const MIB: usize = 1 << 20;
 
@@ -46,10 +47,7 @@ fn confirm_without_two_disks(prefix: &str, absence: Absence, directory: &str) {
         swap_disk(&installation, node);
         installation.restart(node, &[]);
     }
-    until("the running nodes to rejoin", || {
-        let nodes = installation.status()?["clusters"][0]["nodes"].take();
-        (nodes.as_array()?.iter().filter(|node| node["state"] == "live").count() == 1 + unmounted.len()).then_some(())
-    });
+    wait_for_live_nodes(&installation, 1 + unmounted.len());
     let absent = json!(["1 disk of node alpha-2", "1 disk of node alpha-3"]);
     until("the absent disks", || report(&installation)["absent_disks"] == absent);
     installation.run(["backup", "confirm", "--yes"]).fails(5, "E_DISK_ABSENT");

@@ -70,11 +70,9 @@ pub(crate) fn report(installation: &Installation) -> Value {
 
 /// Waits until the unconfirmed recovery and the content that it lost are the only problems.
 fn wait_until_recovered(installation: &Installation) {
-    until("the recovery to be the only problem", || {
-        let problems = installation.status()?["problems"].take();
-        let is_expected = |text: &str| text.ends_with("is not confirmed") || text.contains(" is lost: ");
-        let is_only = problems.as_array()?.iter().all(|text| is_expected(text.as_str().unwrap()));
-        dbfs_tests::transient(if is_only { Ok(()) } else { Err(problems) })
+    let is_expected = |text: &str| text.ends_with("is not confirmed") || text.contains(" is lost: ");
+    installation.wait_for_status("the recovery to be the only problem", |status| {
+        status["problems"].as_array().is_some_and(|all| all.iter().all(|text| is_expected(text.as_str().unwrap())))
     });
 }
 

@@ -1,7 +1,7 @@
 //! `dbfs node recover` on a survivor that lags, while the former majority still has its data.
 
 use dbfs_tests::{Ran, Shape};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::*;
 
@@ -13,14 +13,9 @@ pub(super) fn recover(installation: &Installation, name: &str, flags: &[&str], f
 
 /// Waits until all members have all log entries. `pointer` is the JSON pointer to the member list in the status.
 pub(super) fn wait_until_replicated(installation: &Installation, pointer: &str) {
-    until("all members to catch up", || {
-        installation
-            .status()?
-            .pointer(pointer)?
-            .as_array()?
-            .iter()
-            .all(|member| member["lag_entries"] == 0)
-            .then_some(())
+    installation.wait_for_status("all members to catch up", |status| {
+        let members = status.pointer(pointer).and_then(Value::as_array);
+        members.is_some_and(|members| members.iter().all(|member| member["lag_entries"] == 0))
     });
 }
 
@@ -32,7 +27,7 @@ pub(super) fn check_fence(installation: &mut Installation, group: &str, witness:
     installation.restart(&first, &[]);
     installation.restart(&second, &[]);
     for name in [&first, &second] {
-        until("a former member to stop", || installation.process(name).has_exited().then_some(()));
+        until("a former member to stop", || installation.process(name).has_exited());
     }
     installation.process(witness).kill();
     for name in [&first, &second] {
@@ -100,7 +95,7 @@ fn a_lagging_node_replays_its_log_and_keeps_unknown_chunks_until_confirmed() {
         entries(&directory, "state").into_iter().map(|path| (std::fs::read(&path).unwrap(), path)).collect();
     installation.start_missing();
     put(&installation, "logged", CHUNKED);
-    until("a report that includes the upload", || (installation.status()?["clusters"][0]["chunks"] == 1).then_some(()));
+    installation.wait_for_status("a report that includes the upload", |it| it["clusters"][0]["chunks"] == 1);
     wait_for_replicas(&installation, 2);
     let on_survivor = installation.metric("alpha-3", "dbfs_disk_chunks");
     wait_until_replicated(&installation, "/clusters/0/nodes");
@@ -118,9 +113,7 @@ fn a_lagging_node_replays_its_log_and_keeps_unknown_chunks_until_confirmed() {
 
     recover(&installation, "alpha-3", &["--yes"], "").ok();
     installation.restart("alpha-3", &[]);
-    until("the survivor to report", || {
-        (installation.status()?["backup"]["unconfirmed"] == json!(["alpha"])).then_some(())
-    });
+    installation.wait_for_status("the survivor to report", |it| it["backup"]["unconfirmed"] == json!(["alpha"]));
     check_fence(&mut installation, "alpha", "supernode-1");
     wait_until_recovered(&installation);
     assert_eq!(report(&installation)["affected"], json!(["/admin/late"]));

@@ -57,11 +57,8 @@ fn crash_at_every_step(kills_all: bool) {
         wait_for_copies(&sites.installation);
         assert_eq!(sites.clusters_of(&format!("/step-{step}/file")).len(), 2, "{point}");
     }
-    until("two chunks per file and cluster, and no open upload", || {
-        let status = sites.installation.status().unwrap_or_default();
-        let is_clean =
-            (0..2).all(|at| status["clusters"][at]["chunks"] == 2 * STEPS.len()) && status["uploads_open"] == 0;
-        if is_clean { Ok(()) } else { Err(status.to_string()) }
+    sites.installation.wait_for_status("two chunks per file and cluster, and no open upload", |status| {
+        (0..2).all(|at| status["clusters"][at]["chunks"] == 2 * STEPS.len()) && status["uploads_open"] == 0
     });
     destroy_cluster(&mut sites.installation, other_cluster(targets[0]));
     sites.check_files();
@@ -104,10 +101,7 @@ fn copy_of_a_file_that_is_deleted_while_the_target_is_down_leaves_no_open_upload
     sites.run("bucket set admin --clusters 2").ok();
     until("the target to die", || sites.installation.process(&target).has_exited());
     sites.run("delete --yes /admin/file").ok();
-    until("the source to reclaim the file", || {
-        let status = sites.installation.status()?;
-        (0..2).all(|at| status["clusters"][at]["chunks"] == 0).then_some(())
-    });
+    sites.installation.wait_for_status("the reclaim", |it| (0..2).all(|at| it["clusters"][at]["chunks"] == 0));
     sites.installation.start_missing();
-    until("the upload of the copy to end", || (sites.installation.status()?["uploads_open"] == 0).then_some(()));
+    sites.installation.wait_for_status("the upload of the copy to end", |it| it["uploads_open"] == 0);
 }

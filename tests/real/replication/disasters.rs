@@ -51,9 +51,9 @@ fn sync_bucket_loses_no_acknowledged_file_and_regains_its_copies() {
 fn async_bucket_loses_exactly_the_files_that_were_behind() {
     let mut sites = Sites::start(2, 1, &[]);
     let relay = Relay::between(&mut sites.installation);
-    until("both clusters", || {
-        sites.installation.status().is_some_and(|it| (0..2).all(|at| it["clusters"][at]["accepts_files"] == true))
-    });
+    sites
+        .installation
+        .wait_for_status("both clusters", |it| (0..2).all(|at| it["clusters"][at]["accepts_files"] == true));
     sites.upload_each_length();
     sites.run("bucket set admin --clusters 2").ok();
     wait_for_copies(&sites.installation);

@@ -25,13 +25,9 @@ fn file_that_is_damaged_in_both_clusters_is_read_and_repaired() {
     sites.installation.start_missing();
     until("a download", || sites.download("/admin/file") == 0);
     // The damaged chunks stay until the undo window ends, but no longer count as a problem.
-    until("new chunks in both clusters", || {
-        let status = sites.installation.status().unwrap_or_default();
-        let is_repaired = |at: usize| {
-            status["clusters"][at]["chunks"].as_u64() >= Some(4)
-                && status["clusters"][at]["under_replicated_chunks"] == 0
-        };
-        if is_repaired(0) && is_repaired(1) { Ok(()) } else { Err(status.to_string()) }
+    sites.installation.wait_for_status("new chunks in both clusters", |status| {
+        let clusters = [&status["clusters"][0], &status["clusters"][1]];
+        clusters.iter().all(|it| it["chunks"].as_u64() >= Some(4) && it["under_replicated_chunks"] == 0)
     });
     wait_for_copies(&sites.installation);
     destroy_cluster(&mut sites.installation, "alpha");
@@ -47,8 +43,8 @@ fn space_is_freed_in_a_cluster_that_was_offline() {
     wait_for_copies(&sites.installation);
     until("five chunks in beta", || sites.stored_chunks("beta") == Some(5));
     sites.installation.kill("beta");
-    until("the status to show that beta accepts no files", || {
-        sites.installation.status().is_some_and(|it| it["clusters"][1]["accepts_files"] == false)
+    sites.installation.wait_for_status("the status to show that beta accepts no files", |it| {
+        it["clusters"][1]["accepts_files"] == false
     });
     sites.upload(&format!("/admin/{}", LENGTHS[3]), 1000);
     sites.run("delete --yes /admin/70000").ok();

@@ -45,7 +45,7 @@ async fn sharing_is_recorded_without_secrets_and_survives_failover() {
     // The upload's ticket is still valid, so only the check at publication can refuse it.
     let mut upload = bob.spawn("upload - /ann/shared/late", Stdio::null());
     upload.send(&vec![1; 2 << 20]);
-    until("the upload to start", || (installation.status()?["uploads_open"] == 1).then_some(()));
+    installation.wait_for_status("the upload to start", |it| it["uploads_open"] == 1);
     admin.ok("group remove team bob");
     upload.exits(3);
     ann.exits(3, "stat /ann/shared/late");

@@ -56,7 +56,7 @@ fn revocation_stops_exactly_the_affected_transfers() {
         doomed.push((actor.spawn(&format!("{SLOWLY} upload large /admin/shared/{name}"), Stdio::null()), *code));
         until("the download to start", || scratch.join(name).metadata().unwrap().len() > 0);
     }
-    until("the uploads to start", || (installation.status()?["uploads_open"] == 4).then_some(()));
+    installation.wait_for_status("the uploads to start", |it| it["uploads_open"] == 4);
     for (_, actor, revocation, code) in &cases {
         actor.ok("stat /admin/shared/large");
         admin.ok(revocation);

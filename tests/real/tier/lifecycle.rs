@@ -78,7 +78,7 @@ fn small_chunks_are_packed_and_deleted_data_leaves_the_tier() {
 
     paths[..2].iter().for_each(|path| tiered.delete(path));
     until("the last object to be deleted", || tiered.objects.list("chunks").is_empty());
-    until("the chunk count to reach 0", || tiered.installation.status().filter(|it| it["clusters"][0]["chunks"] == 0));
+    tiered.installation.wait_for_status("the chunk count to reach 0", |it| it["clusters"][0]["chunks"] == 0);
 }
 
 #[test]

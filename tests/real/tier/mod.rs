@@ -91,9 +91,8 @@ impl TierFixture {
         self.run(&format!("encryption create-key {key}")).ok();
         self.installation.kill_all();
         SERVERS.iter().for_each(|name| self.installation.restart(name, &[(KEY_FILE, &key)]));
-        until("the cluster to accept files", || {
-            self.installation.status().is_some_and(|status| status["clusters"][0]["accepts_files"] == true)
-        });
+        self.installation
+            .wait_for_status("the cluster to accept files", |it| it["clusters"][0]["accepts_files"] == true);
         key
     }
 

@@ -31,7 +31,7 @@ fn lose_later_files(site: &mut Site) -> Names {
 fn give_up_recovery(site: &Site) {
     site.run("backup confirm --discard --yes").ok();
     until("the takeover", || site.installation.try_run(["tier", "take-over", "cold", "--force", "--yes"]));
-    until("the confirmation", || site.installation.status().is_some_and(|it| it["backup"]["unconfirmed"][0].is_null()));
+    site.installation.wait_for_status("the confirmation", |it| it["backup"]["unconfirmed"][0].is_null());
 }
 
 #[test]
@@ -120,9 +120,7 @@ fn assert_repairs_replace_lost_files(site: &Site) {
 /// Makes alpha store all new files.
 fn pause_beta(site: &Site) {
     until("beta to be drained", || site.installation.try_run(["cluster", "drain", "beta", "--wait"]));
-    until("beta to refuse files", || {
-        site.installation.status().is_some_and(|it| it["clusters"][1]["accepts_files"] == false)
-    });
+    site.installation.wait_for_status("beta to refuse files", |it| it["clusters"][1]["accepts_files"] == false);
 }
 
 #[test]
@@ -155,9 +153,7 @@ fn lost_files_of_a_snapshot_are_named_and_written_off_by_their_plain_path() {
     let mut installation = Installation::start(Shape { supernodes: 1, ..TWO_CLUSTERS });
     let admin = Actor::admin(&installation);
     until("beta to be drained", || installation.try_run(["cluster", "drain", "beta", "--wait"]));
-    until("beta to refuse files", || {
-        installation.status().is_some_and(|it| it["clusters"][1]["accepts_files"] == false)
-    });
+    installation.wait_for_status("beta to refuse files", |it| it["clusters"][1]["accepts_files"] == false);
     for name in ["held", "trashed", "unchanged"] {
         put(&installation, name, CHUNKED);
     }
@@ -173,7 +169,7 @@ fn lost_files_of_a_snapshot_are_named_and_written_off_by_their_plain_path() {
     until("the report", || admin.column("path", "heal status --files") == lost);
     assert_eq!(admin.rows("heal write-off --yes /admin")[0]["written_off"], lost.len());
     assert_eq!(admin.ok("list /admin@old"), "");
-    until("the loss to end", || installation.status().is_some_and(|it| it["losses"]["versions"] == 0));
+    installation.wait_for_status("the loss to end", |it| it["losses"]["versions"] == 0);
 }
 
 #[test]

@@ -250,9 +250,7 @@ impl Site {
         assert_eq!(names(&planned[..planned.len() - 1]), *expected);
         assert_eq!(self.run("heal write-off").code, 2, "it must ask");
         assert_eq!(self.run("heal write-off --yes --json").ok().json()["written_off"], expected.len());
-        until("the status to show no loss", || {
-            self.installation.status().is_some_and(|it| it["losses"]["versions"] == 0)
-        });
+        self.installation.wait_for_status("the status to show no loss", |it| it["losses"]["versions"] == 0);
         self.items.retain(|item| !expected.contains(&(item.path.clone(), item.version)));
     }
 }
