@@ -1,11 +1,10 @@
 //! Tests clusters that belong to another names group, and clusters that use an already registered name.
 
 use common::error::Kind;
-use proto::error::RpcError;
 use proto::names::v1 as names;
 use proto::registry::v1 as registry;
 
-use super::support::{Client, Cluster, Installation, Outcome, ROOT_PASSWORD, Supernode, hello, small};
+use super::support::{Client, Cluster, Installation, Outcome, ROOT_PASSWORD, Supernode, hello, opened, small};
 
 fn bound_to(group: &[u8]) -> registry::Affiliation {
     registry::Affiliation { names_group_id: group.to_vec().into(), ..registry::Affiliation::default() }
@@ -22,7 +21,7 @@ async fn rules(cluster: &Cluster, affiliation: &registry::Affiliation) -> Outcom
         affiliation: Some(affiliation.clone()),
         ..registry::TicketRulesRequest::default()
     };
-    cluster.registry.clone().get_ticket_rules(request).await.map(tonic::Response::into_inner).map_err(RpcError::from)
+    opened(cluster.registry.clone().get_ticket_rules(request).await)
 }
 
 #[track_caller]

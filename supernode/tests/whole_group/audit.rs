@@ -37,8 +37,7 @@ async fn follower_redirects_an_order_without_a_record() {
         opened(access.clone().read_audit(request).await).map(|reply| reply.records)
     };
     eventually("the audit log", async || read_records().await.ok()).await;
-    let mut follower = three.client((leader + 1) % 3);
-    follower.token.clone_from(&root.token);
+    let follower = three.client_as((leader + 1) % 3, &root);
     eventually("a read at the follower", async || follower.stat_path("/root").await).await;
     let order = names::OrderNodeRequest {
         cluster: proto::SUPERNODES.to_owned(),
@@ -47,7 +46,5 @@ async fn follower_redirects_an_order_without_a_record() {
     };
     assert_eq!(follower.order_node(order).await.unwrap_err().kind, Kind::NotLeader);
     assert_eq!(read_records().await.unwrap().len(), 0);
-    for supernode in three.supernodes {
-        supernode.stop().await;
-    }
+    three.stop().await;
 }

@@ -31,10 +31,6 @@ async fn start(trust: Span) -> (Arc<Installation>, Supernode, Client, Cluster) {
     small_with(&installation, config).await
 }
 
-async fn make_directory(client: &Client, path: &str) -> Outcome<names::Entry> {
-    client.make_directory(names::MakeDirectoryRequest { path: path.into(), ..Default::default() }).await
-}
-
 async fn look_up(client: &Client, path: &str, mount_id: u64) -> Outcome<wire::LookupReply> {
     let request = wire::LookupRequest { path: path.into(), in_place: true, mount_id, ..Default::default() };
     opened(client.mounts.clone().lookup(client.request(request)).await)
@@ -51,7 +47,7 @@ impl Mount {
     async fn new(client: &Client, id: u64, path: &str) -> Self {
         let mut mount = Self { client: client.clone(), id, directory: ROOT_NUMBER };
         eventually("an answer of the leader", async || mount.give_back(Vec::new()).await).await;
-        make_directory(client, path).await.unwrap();
+        client.mkdir(path).await.unwrap();
         let description = Some(wire::MountDescription { path: path.into(), ..Default::default() });
         let request = wire::RegisterRequest {
             mount_id: id,
@@ -213,12 +209,11 @@ async fn waiting_writers_delay_neither_the_holder_nor_other_uploads() {
     let outcomes = cluster.publish(cluster.publishing(&uploads)).await.unwrap().outcomes;
     assert!(outcomes[0].undecided && outcomes[1].published, "{outcomes:?}");
     assert!(mount.listed().await[0].is_recalled);
-    let status = root.get_upload(names::GetUploadRequest { upload_id: uploads[0], wait_millis: 0 }).await;
-    assert!(status.unwrap().awaits_recall);
+    assert!(root.upload_status(uploads[0]).await.unwrap().awaits_recall);
 
     // More writers than the lane of changes has permits.
-    let writers = join_all((0..80).map(|_| make_directory(&root, "/root/d/e")));
-    let (parked, other) = tokio::join!(writers, make_directory(&root, "/root/e"));
+    let writers = join_all((0..80).map(|_| root.mkdir("/root/d/e")));
+    let (parked, other) = tokio::join!(writers, root.mkdir("/root/e"));
     assert!(parked.into_iter().all(|answer| answer.unwrap_err().message.contains("delegation")) && other.is_ok());
     assert_eq!(mount.obey(held).await, NONE);
     assert_eq!(mount.ask(Read).await, None);
@@ -237,7 +232,7 @@ async fn silent_holder_loses_its_delegation_but_write_back_only_when_needed() {
 
     let sent = Instant::now();
     assert_eq!(queuing.poll(held).await.unwrap(), [held]);
-    eventually("the write", async || make_directory(&root, "/root/queued/e").await).await;
+    eventually("the write", async || root.mkdir("/root/queued/e").await).await;
     assert!(sent.elapsed() >= 2 * SHORT.get(), "the holder may still have relied on its poll");
     assert_eq!(queuing.poll(held).await.unwrap(), []);
     supernode.stop().await;
@@ -278,8 +273,7 @@ async fn follower_redirects_a_recalling_read_and_a_new_leader_honors_earlier_pro
     let root = three.client(leader).login("root", ROOT_PASSWORD).await;
     let mount = Mount::new(&root, 1, "/root/d").await;
     let held = mount.ask(WriteBack).await.unwrap();
-    let mut follower = three.client((leader + 1) % 3);
-    follower.token.clone_from(&root.token);
+    let follower = three.client_as((leader + 1) % 3, &root);
     eventually("a read at the follower", async || follower.stat_path("/root").await).await;
     // Only the leader knows the pending changes that a mount must see.
     assert_eq!(look_up(&follower, "/root", mount.id).await.unwrap_err().kind, Kind::NotLeader);
@@ -289,11 +283,8 @@ async fn follower_redirects_a_recalling_read_and_a_new_leader_honors_earlier_pro
     let sent = Instant::now();
     assert_eq!(mount.poll(held).await.unwrap(), [held]);
     three.supernodes.remove(leader).stop().await;
-    let mut successor = three.client(three.leader().await);
-    successor.token.clone_from(&root.token);
-    eventually("the write", async || make_directory(&successor, "/root/d/e").await).await;
+    let successor = three.client_as(three.leader().await, &root);
+    eventually("the write", async || successor.mkdir("/root/d/e").await).await;
     assert!(sent.elapsed() >= 2 * DELEGATION_TRUST.get(), "the holder may still have relied on its poll");
-    for supernode in three.supernodes {
-        supernode.stop().await;
-    }
+    three.stop().await;
 }

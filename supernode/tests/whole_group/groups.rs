@@ -68,6 +68,26 @@ impl ThreeSupernodes {
         Client::new(&self.installation, &self.supernodes[at].address)
     }
 
+    /// A client of the supernode `at` with the login of `user`.
+    pub fn client_as(&self, at: usize, user: &Client) -> Client {
+        let mut client = self.client(at);
+        client.token.clone_from(&user.token);
+        client
+    }
+
+    /// The cluster `alpha`, after its heartbeat to the supernode `at`.
+    async fn cluster(&self, at: usize) -> Cluster {
+        let alpha = Cluster::new(&self.installation, &self.supernodes[at].address, "alpha", 1);
+        alpha.beat().await;
+        alpha
+    }
+
+    pub async fn stop(self) {
+        for supernode in self.supernodes {
+            supernode.stop().await;
+        }
+    }
+
     /// Index of the leader among the remaining supernodes.
     pub async fn leader(&self) -> usize {
         eventually("a leader", async || {
@@ -87,8 +107,7 @@ async fn followers_answer_reads_and_name_the_leader_for_writes() {
     let three = ThreeSupernodes::start().await;
     let leader = three.leader().await;
     let root = three.client(leader).login("root", ROOT_PASSWORD).await;
-    let cluster = Cluster::new(&three.installation, &three.supernodes[leader].address, "alpha", 1);
-    cluster.beat().await;
+    let cluster = three.cluster(leader).await;
     let version = cluster.put(&root, "/root/x").await;
     for at in (0..3).filter(|at| *at != leader) {
         let mut there = three.client(at);
@@ -97,10 +116,8 @@ async fn followers_answer_reads_and_name_the_leader_for_writes() {
         there.token.clone_from(&root.token);
         assert_eq!(there.stat_path("/root/x").await.unwrap().version, version);
         assert_eq!(there.list_paths("/root", true).await, ["/root/x"]);
-        let resolving = names::ResolveRequest { path: "/root/x".to_owned(), ..names::ResolveRequest::default() };
-        assert_eq!(there.resolve(resolving).await.unwrap().clusters[0].members.len(), 3);
-        let making = names::MakeDirectoryRequest { path: "/root/d".to_owned(), ..Default::default() };
-        let refused = there.make_directory(making).await.unwrap_err();
+        assert_eq!(there.resolve_path("/root/x").await.unwrap().clusters[0].members.len(), 3);
+        let refused = there.mkdir("/root/d").await.unwrap_err();
         assert_eq!(refused.kind, Kind::NotLeader);
         assert_eq!(refused.leader.as_deref(), Some(three.supernodes[leader].address.as_str()));
         let status = there.status(names::StatusRequest {}).await.unwrap_err();
@@ -108,9 +125,7 @@ async fn followers_answer_reads_and_name_the_leader_for_writes() {
         let elsewhere = Cluster::new(&three.installation, &three.supernodes[at].address, "alpha", 1);
         assert_eq!(elsewhere.send(elsewhere.report()).await.unwrap_err().kind, Kind::NotLeader);
     }
-    for supernode in three.supernodes {
-        supernode.stop().await;
-    }
+    three.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -118,8 +133,7 @@ async fn cluster_order_survives_leader_change() {
     let three = ThreeSupernodes::start().await;
     let leader = three.leader().await;
     let root = three.client(leader).login("root", ROOT_PASSWORD).await;
-    let cluster = Cluster::new(&three.installation, &three.supernodes[leader].address, "alpha", 1);
-    cluster.beat().await;
+    let cluster = three.cluster(leader).await;
     let supernodes = root.hello(hello()).await.unwrap().supernodes;
     let transfer = names::OrderNodeRequest {
         cluster: proto::SUPERNODES.to_owned(),
@@ -133,9 +147,7 @@ async fn cluster_order_survives_leader_change() {
         root.order_node(transfer).await.unwrap();
     });
     assert_eq!(paused.unwrap_err().kind, Kind::NotLeader);
-    for supernode in three.supernodes {
-        supernode.stop().await;
-    }
+    three.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -143,29 +155,23 @@ async fn only_recorded_sessions_survive_leader_failover() {
     let mut three = ThreeSupernodes::start().await;
     let leader = three.leader().await;
     let root = three.client(leader).login("root", ROOT_PASSWORD).await;
-    let cluster = Cluster::new(&three.installation, &three.supernodes[leader].address, "alpha", 1);
-    cluster.beat().await;
+    let cluster = three.cluster(leader).await;
     let mut lasting = root.opening("/root/lasting").await;
     lasting.repeatable = true;
     let lasts = root.open_upload(lasting.clone()).await.unwrap().upload_id;
     // Until the session gets a row, it exists only in the leader's memory.
-    let mut follower = three.client((leader + 1) % 3);
-    follower.token.clone_from(&root.token);
-    let asking = names::GetUploadRequest { upload_id: lasts, wait_millis: 0 };
-    let asked = follower.get_upload(asking).await.unwrap_err();
+    let follower = three.client_as((leader + 1) % 3, &root);
+    let asked = follower.upload_status(lasts).await.unwrap_err();
     assert_eq!(asked.kind, Kind::NotLeader);
-    eventually("the session to be recorded", async || follower.get_upload(asking).await.ok()).await;
+    eventually("the session to be recorded", async || follower.upload_status(lasts).await.ok()).await;
     let mut short = root.opening("/root/short").await;
     short.repeatable = true;
     let is_lost = root.open_upload(short.clone()).await.unwrap().upload_id;
     three.supernodes.remove(leader).stop().await;
 
     let leader = three.leader().await;
-    let address = three.supernodes[leader].address.clone();
-    let mut next = three.client(leader);
-    next.token.clone_from(&root.token);
-    let cluster = Cluster::new(&three.installation, &address, "alpha", 1);
-    cluster.beat().await;
+    let next = three.client_as(leader, &root);
+    let cluster = three.cluster(leader).await;
     let both = cluster.publishing(&[lasts, is_lost]);
     let reply = eventually("an answer", async || cluster.publish(both.clone()).await.ok()).await;
     assert!(reply.outcomes[0].published);
@@ -176,9 +182,7 @@ async fn only_recorded_sessions_survive_leader_failover() {
     let reply = cluster.publish(cluster.publishing(&[again])).await.unwrap();
     assert!(reply.outcomes[0].published);
     assert_eq!(next.open_upload(lasting).await.unwrap().upload_id, lasts);
-    for supernode in three.supernodes {
-        supernode.stop().await;
-    }
+    three.stop().await;
 }
 
 /// The supernodes store small files without any cluster.
@@ -205,8 +209,7 @@ async fn small_files_are_kept_by_a_majority() {
     assert_eq!([0, 1].map(|at| refused[at].refusal.clone().unwrap().code), ["E_DIGEST", "E_NOT_INLINE"]);
     three.supernodes.remove(leader).stop().await;
 
-    let mut next = three.client(three.leader().await);
-    next.token.clone_from(&root.token);
+    let next = three.client_as(three.leader().await, &root);
     let resolving = |path: &str, takes_content| names::ResolveRequest {
         path: path.to_owned(),
         takes_content,
@@ -232,9 +235,7 @@ async fn small_files_are_kept_by_a_majority() {
     opening.key_born_millis = files[0].key_born_millis;
     let known = next.open_upload(opening).await.unwrap();
     assert_eq!((known.upload_id, known.cluster), (versions(&reply)[0], None));
-    for supernode in three.supernodes {
-        supernode.stop().await;
-    }
+    three.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -242,28 +243,22 @@ async fn two_of_three_supernodes_keep_serving() {
     let mut three = ThreeSupernodes::start().await;
     let leader = three.leader().await;
     let root = three.client(leader).login("root", ROOT_PASSWORD).await;
-    let cluster = Cluster::new(&three.installation, &three.supernodes[leader].address, "alpha", 1);
-    cluster.beat().await;
+    let cluster = three.cluster(leader).await;
     let before = cluster.put(&root, "/root/before").await;
     let opening = root.opening("/root/during").await;
     let open = root.open_upload(opening.clone()).await.unwrap().upload_id;
     three.supernodes.remove(leader).stop().await;
 
     let leader = three.leader().await;
-    let address = three.supernodes[leader].address.clone();
-    let mut next = three.client(leader);
-    next.token.clone_from(&root.token);
+    let next = three.client_as(leader, &root);
     let found = eventually("a read at the next leader", async || next.stat_path("/root/before").await.ok()).await;
     assert_eq!(found.version, before);
-    let cluster = Cluster::new(&three.installation, &address, "alpha", 1);
-    cluster.beat().await;
+    let cluster = three.cluster(leader).await;
     assert_eq!(next.open_upload(opening).await.unwrap().upload_id, open);
     assert!(cluster.publish(cluster.publishing(&[open])).await.unwrap().outcomes[0].published);
     // The new leader assigns upload ids above those of the old leader.
     assert!(cluster.put(&next, "/root/after").await > open);
-    for supernode in three.supernodes {
-        supernode.stop().await;
-    }
+    three.stop().await;
 }
 
 /// The old leader is isolated, and the other members have elected a new leader. Clients that still reach the old leader
@@ -274,13 +269,11 @@ async fn deposed_leader_serves_no_stale_read() {
     let three = ThreeSupernodes::start_with(&cuts).await;
     let old = three.leader().await;
     let root = three.client(old).login("root", ROOT_PASSWORD).await;
-    let cluster = Cluster::new(&three.installation, &three.supernodes[old].address, "alpha", 1);
-    cluster.beat().await;
+    let cluster = three.cluster(old).await;
     cluster.put(&root, "/root/x").await;
     let stale = root.stat_path("/root/x").await.unwrap().version;
     root.with_user("eve").await;
-    let asked = root.open_upload(root.opening("/root/y").await).await.unwrap();
-    let asking = names::GetUploadRequest { upload_id: asked.upload_id, wait_millis: 0 };
+    let asked = root.open_path("/root/y").await.unwrap();
     let addresses: Vec<String> = three.supernodes.iter().map(|one| one.address.clone()).collect();
     let others = addresses.iter().filter(|address| **address != addresses[old]);
     cuts.isolate(&addresses[old], others);
@@ -296,8 +289,7 @@ async fn deposed_leader_serves_no_stale_read() {
     })
     .await;
     let there = three.client(next).login("root", ROOT_PASSWORD).await;
-    let cluster = Cluster::new(&three.installation, &addresses[next], "alpha", 1);
-    cluster.beat().await;
+    let cluster = three.cluster(next).await;
     let version = cluster.put(&there, "/root/x").await;
     assert_ne!(version, stale);
     let reply = cluster.publish(cluster.publishing(&[asked.upload_id])).await;
@@ -318,7 +310,7 @@ async fn deposed_leader_serves_no_stale_read() {
         root.list(names::ListRequest { path: "/root".to_owned(), limit: Some(10), ..names::ListRequest::default() }),
         root.search(searching),
         root.trash("/root"),
-        root.get_upload(asking),
+        root.upload_status(asked.upload_id),
         root.try_login("eve", "password of eve"),
         nodes.ticket_rules(0),
     );
@@ -348,9 +340,8 @@ async fn nearly_full_disk_accepts_only_changes_that_free_space() {
     config.limits.disk_reserve_bytes = common::units::ByteCount::new(u64::MAX);
     let (_, supernode, root, cluster) = small_with(&installation, config).await;
     let full = |refused: proto::error::RpcError| assert_eq!(refused.code, "E_NO_SPACE", "{refused:?}");
-    let making = names::MakeDirectoryRequest { path: "/root/d".to_owned(), ..names::MakeDirectoryRequest::default() };
-    full(root.make_directory(making).await.unwrap_err());
-    full(root.open_upload(root.opening("/root/y").await).await.unwrap_err());
+    full(root.mkdir("/root/d").await.unwrap_err());
+    full(root.open_path("/root/y").await.unwrap_err());
     let renaming = names::RenameRequest {
         from: "/root/x".to_owned(),
         to: "/root/z".to_owned(),
@@ -359,8 +350,7 @@ async fn nearly_full_disk_accepts_only_changes_that_free_space() {
     full(root.rename(renaming).await.unwrap_err());
     let shown = root.status(names::StatusRequest {}).await.unwrap().clusters.remove(0);
     assert!(!shown.accepts_files && proto::no_space::is_supernode_metadata(&shown.refuses_because), "{shown:?}");
-    let deleting = names::DeleteRequest { path: "/root/x".to_owned(), ..names::DeleteRequest::default() };
-    root.delete(deleting).await.unwrap();
+    root.delete_path("/root/x", false, false).await.unwrap();
     assert!(root.list_paths("/root", true).await.is_empty());
     // The file's version is released, and the release is resent until the cluster has recorded it.
     assert_eq!(root.empty_trash("/root").await.unwrap(), 1);

@@ -7,6 +7,7 @@ use proto::objects::v1 as objects;
 use proto::objects::v1::objects_client::ObjectsClient;
 use proto::rights::Rights;
 
+use crate::requests::keyed;
 use crate::support::{Client, Installation, ROOT_PASSWORD, Supernode, opened, small};
 
 fn to_everyone(add: Rights, remove: Rights) -> access::ChangeGrantRequest {
@@ -85,9 +86,7 @@ async fn chosen_key_logs_in_until_it_is_revoked() {
     assert_eq!([log_in("open sesame").await, log_in("Open Sesame").await], [false, true]);
     let born = root.hello(crate::support::hello()).await.unwrap().names_time_millis;
     for _retry in 0..2 {
-        let mut request = root.request(access::RevokeKeyRequest { access_key_id: "minioadmin".into() });
-        request.metadata_mut().insert(proto::IDEMPOTENCY_KEY_HEADER, "09".repeat(16).parse().unwrap());
-        request.metadata_mut().insert(proto::IDEMPOTENCY_BORN_HEADER, born.into());
+        let request = keyed(&root, access::RevokeKeyRequest { access_key_id: "minioadmin".into() }, 9, born);
         to_access.clone().revoke_key(request).await.unwrap();
     }
     assert!(!log_in("Open Sesame").await);

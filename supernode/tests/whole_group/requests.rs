@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::support::{Client, Cluster, ROOT_PASSWORD, hello, small};
+use crate::support::{Client, Cluster, ROOT_PASSWORD, hello, new_user, small};
 use common::error::Kind;
 use common::task;
 use common::time::Clock;
@@ -95,11 +95,7 @@ async fn guessers_are_delayed_and_the_owner_is_not() {
 async fn account_changes_require_authorization() {
     let (_installation, supernode, root, _) = small().await;
     let ada = root.with_user("ada").await;
-    let creating = |name: &str| names::CreateUserRequest {
-        name: name.to_owned(),
-        password: "long enough".to_owned(),
-        ..names::CreateUserRequest::default()
-    };
+    let creating = |name: &str| new_user(name, "long enough", names::UserRole::Unspecified);
     assert_eq!(code(ada.create_user(creating("eve")).await), "E_DENIED");
     assert_eq!(code(root.create_user(creating("ada")).await), "E_USER_EXISTS");
     assert_eq!(code(root.create_user(creating("Eve")).await), "E_USER_NAME");
@@ -174,8 +170,7 @@ async fn an_upload_goes_from_open_to_published() {
     let status = waiting.await.unwrap().unwrap();
     assert_eq!(status.state(), names::UploadState::Published);
     assert_eq!(status.entry.unwrap().version, session.upload_id);
-    let resolving = names::ResolveRequest { path: "/ada/docs/report".to_owned(), ..names::ResolveRequest::default() };
-    let resolved = ada.resolve(resolving).await.unwrap();
+    let resolved = ada.resolve_path("/ada/docs/report").await.unwrap();
     let entry = resolved.entry.unwrap();
     assert_eq!((entry.size, entry.clusters.as_slice()), (100, &["alpha".to_owned()][..]));
     assert_eq!(entry.metadata["kind"], "report");
@@ -218,10 +213,7 @@ async fn tickets_carry_the_bucket_replication_factor() {
 async fn repeatable_session_needs_no_row_until_it_ends() {
     let (_installation, supernode, root, cluster) = small().await;
     let ada = root.with_user("ada").await;
-    let repeatable = |mut opening: names::OpenUploadRequest| {
-        opening.repeatable = true;
-        opening
-    };
+    let repeatable = |opening| names::OpenUploadRequest { repeatable: true, ..opening };
     let opening = repeatable(ada.opening("/ada/x").await);
     let session = ada.open_upload(opening.clone()).await.unwrap();
     let id = session.upload_id;
@@ -232,19 +224,16 @@ async fn repeatable_session_needs_no_row_until_it_ends() {
     let mut elsewhere = opening.clone();
     elsewhere.path = "/ada/y".to_owned();
     assert_eq!(code(ada.open_upload(elsewhere).await), "E_KEY_REUSED");
-    let asking = names::GetUploadRequest { upload_id: id, wait_millis: 0 };
-    assert_eq!(ada.get_upload(asking).await.unwrap().state(), names::UploadState::Open);
+    assert_eq!(ada.upload_status(id).await.unwrap().state(), names::UploadState::Open);
     let bob = root.with_user("bob").await;
-    assert_eq!(code(bob.get_upload(asking).await), "E_UPLOAD_NOT_FOUND");
-    let open = |status: names::StatusReply| status.uploads_open;
-    let status = root.status(names::StatusRequest::default()).await.unwrap();
-    assert_eq!(open(status), 1);
+    assert_eq!(code(bob.upload_status(id).await), "E_UPLOAD_NOT_FOUND");
+    let count_open = async || root.status(names::StatusRequest {}).await.unwrap().uploads_open;
+    assert_eq!(count_open().await, 1);
     let reply = cluster.publish(cluster.publishing(&[id])).await.unwrap();
     assert!(reply.outcomes[0].published);
     let found = ada.open_upload(opening).await.unwrap();
     assert_eq!(found.status.unwrap().state(), names::UploadState::Published);
-    let status = root.status(names::StatusRequest::default()).await.unwrap();
-    assert_eq!(open(status), 0);
+    assert_eq!(count_open().await, 0);
     // A failed condition or a missing right is reported as soon as the upload is opened.
     let mut absent = repeatable(ada.opening("/ada/x").await);
     absent.condition = Some(names::Condition { if_absent: true, ..names::Condition::default() });
@@ -254,9 +243,8 @@ async fn repeatable_session_needs_no_row_until_it_ends() {
     // The cluster learns of the abort in the usual way, although the session had no row.
     let opening = repeatable(ada.opening("/ada/z").await);
     let id = ada.open_upload(opening).await.unwrap().upload_id;
-    let aborting = names::AbortUploadRequest { upload_id: id };
-    assert_eq!(code(bob.abort_upload(aborting).await), "E_UPLOAD_NOT_FOUND");
-    let status = ada.abort_upload(aborting).await.unwrap();
+    assert_eq!(code(bob.abort(id).await), "E_UPLOAD_NOT_FOUND");
+    let status = ada.abort(id).await.unwrap();
     assert_eq!(status.state(), names::UploadState::Aborted);
     assert_eq!(cluster.beat().await.aborted_uploads, [id]);
     supernode.stop().await;
@@ -282,10 +270,8 @@ async fn upload_ids_never_repeat() {
 #[tokio::test(flavor = "multi_thread")]
 async fn aborted_upload_is_sent_to_its_cluster_and_never_published() {
     let (_installation, supernode, root, cluster) = small().await;
-    let opening = root.opening("/root/x").await;
-    let id = root.open_upload(opening).await.unwrap().upload_id;
-    let aborting = names::AbortUploadRequest { upload_id: id };
-    let status = root.abort_upload(aborting).await.unwrap();
+    let id = root.open_path("/root/x").await.unwrap().upload_id;
+    let status = root.abort(id).await.unwrap();
     assert_eq!(status.state(), names::UploadState::Aborted);
     assert_eq!(cluster.beat().await.aborted_uploads, [id]);
     let reply = cluster.publish(cluster.publishing(&[id])).await.unwrap();
@@ -314,8 +300,7 @@ async fn data_of_other_users_is_hidden() {
     let (_installation, supernode, root, cluster) = small().await;
     let (ada, bob) = (root.with_user("ada").await, root.with_user("bob").await);
     cluster.put(&ada, "/ada/secret/plan").await;
-    let opening = ada.opening("/ada/next").await;
-    let upload_id = ada.open_upload(opening).await.unwrap().upload_id;
+    let upload_id = ada.open_path("/ada/next").await.unwrap().upload_id;
     for path in ["/ada", "/ada/secret", "/ada/secret/plan", "/ada/none", "/none", "/none/x"] {
         let hidden = bob.stat_path(path).await.unwrap_err();
         assert_eq!(
@@ -323,20 +308,15 @@ async fn data_of_other_users_is_hidden() {
             (Kind::NotFound, "E_NOT_FOUND", format!("there is nothing at {path}").as_str())
         );
         assert_eq!(code(bob.delete_path(path, true, true).await), "E_NOT_FOUND");
-        let making = names::MakeDirectoryRequest { path: path.to_owned(), ..Default::default() };
-        assert_eq!(code(bob.make_directory(making).await), "E_NOT_FOUND");
-        let resolving = names::ResolveRequest { path: path.to_owned(), ..names::ResolveRequest::default() };
-        assert_eq!(code(bob.resolve(resolving).await), "E_NOT_FOUND");
+        assert_eq!(code(bob.mkdir(path).await), "E_NOT_FOUND");
+        assert_eq!(code(bob.resolve_path(path).await), "E_NOT_FOUND");
         let renaming = names::RenameRequest { from: path.to_owned(), to: "/bob/mine".to_owned(), replace: false };
         assert_eq!(code(bob.rename(renaming).await), "E_NOT_FOUND");
-        let opening = bob.opening(path).await;
-        assert_eq!(code(bob.open_upload(opening).await), "E_NOT_FOUND");
+        assert_eq!(code(bob.open_path(path).await), "E_NOT_FOUND");
     }
     for id in [upload_id, upload_id + 100] {
-        let asking = names::GetUploadRequest { upload_id: id, wait_millis: 0 };
-        assert_eq!(code(bob.get_upload(asking).await), "E_UPLOAD_NOT_FOUND");
-        let aborting = names::AbortUploadRequest { upload_id: id };
-        assert_eq!(code(bob.abort_upload(aborting).await), "E_UPLOAD_NOT_FOUND");
+        assert_eq!(code(bob.upload_status(id).await), "E_UPLOAD_NOT_FOUND");
+        assert_eq!(code(bob.abort(id).await), "E_UPLOAD_NOT_FOUND");
     }
     assert_eq!(bob.list_paths("/", false).await, ["/bob"]);
     assert!(bob.list_paths("/", true).await.is_empty());
@@ -425,13 +405,8 @@ async fn deleted_and_replaced_versions_are_restored_from_the_trash() {
 #[tokio::test(flavor = "multi_thread")]
 async fn user_over_quota_can_free_space_and_disabled_user_learns_outcomes() {
     let (_installation, supernode, root, cluster) = small().await;
-    let request = names::CreateUserRequest {
-        name: "bob".to_owned(),
-        password: "password of bob".to_owned(),
-        role: names::UserRole::User.into(),
-        quota_bytes: Some(150),
-        ..names::CreateUserRequest::default()
-    };
+    let request = new_user("bob", "password of bob", names::UserRole::User);
+    let request = names::CreateUserRequest { quota_bytes: Some(150), ..request };
     assert_eq!(root.create_user(request).await.unwrap().quota_bytes, Some(150));
     let bob = root.login("bob", "password of bob").await;
     let version = cluster.put(&bob, "/bob/x").await;
@@ -454,12 +429,9 @@ async fn user_over_quota_can_free_space_and_disabled_user_learns_outcomes() {
     root.set_user_enabled(disabling).await.unwrap();
     assert_eq!(code(bob.open_upload(more).await), "E_TOKEN_REVOKED");
     let id = opened.upload_id;
-    let aborted = bob.abort_upload(names::AbortUploadRequest { upload_id: id }).await;
-    assert_eq!(aborted.unwrap().state(), names::UploadState::Aborted);
-    let asking = names::GetUploadRequest { upload_id: id, wait_millis: 0 };
-    assert_eq!(bob.get_upload(asking).await.unwrap().state(), names::UploadState::Aborted);
-    let none = names::GetUploadRequest { upload_id: u64::MAX, wait_millis: 0 };
-    assert_eq!(code(bob.get_upload(none).await), "E_NUMBER");
+    assert_eq!(bob.abort(id).await.unwrap().state(), names::UploadState::Aborted);
+    assert_eq!(bob.upload_status(id).await.unwrap().state(), names::UploadState::Aborted);
+    assert_eq!(code(bob.upload_status(u64::MAX).await), "E_NUMBER");
     supernode.stop().await;
 }
 
@@ -498,11 +470,7 @@ async fn retried_request_is_applied_once() {
         trash_id: root.trash("/root").await.unwrap()[0].trash_id,
         to: String::new(),
     };
-    let creating = names::CreateUserRequest {
-        name: "eve".to_owned(),
-        password: "long enough".to_owned(),
-        ..names::CreateUserRequest::default()
-    };
+    let creating = new_user("eve", "long enough", names::UserRole::Unspecified);
     for _ in 0..2 {
         let mut trash = root.trash.clone();
         trash.restore(keyed(&root, restoring.clone(), 3, born)).await.unwrap();
@@ -531,13 +499,7 @@ async fn request_that_revokes_its_own_login_can_be_retried() {
     for _ in 0..2 {
         names.logout(keyed(&ada, names::LogoutRequest::default(), 3, born)).await.unwrap();
     }
-    let creating = names::CreateUserRequest {
-        name: "eve".to_owned(),
-        password: "long enough".to_owned(),
-        role: names::UserRole::Admin.into(),
-        ..names::CreateUserRequest::default()
-    };
-    root.create_user(creating).await.unwrap();
+    root.create_user(new_user("eve", "long enough", names::UserRole::Admin)).await.unwrap();
     let eve = Client::new(&installation, &supernode.address).login("eve", "long enough").await;
     let disabling = names::SetUserEnabledRequest { user: "eve".to_owned(), enabled: false };
     for _ in 0..2 {
@@ -552,8 +514,6 @@ async fn a_token_that_was_revoked_reads_nothing() {
     let ada = root.with_user("ada").await;
     cluster.put(&ada, "/ada/x").await;
     let answers = async || {
-        let path = || "/ada/x".to_owned();
-        let resolving = names::ResolveRequest { path: path(), ..names::ResolveRequest::default() };
         let listing = names::ListRequest { path: "/ada".to_owned(), ..names::ListRequest::default() };
         let searching = names::SearchRequest {
             path: "/ada".to_owned(),
@@ -562,8 +522,8 @@ async fn a_token_that_was_revoked_reads_nothing() {
         };
         [
             ada.who_am_i(names::WhoAmIRequest {}).await.map(drop),
-            ada.stat_path(&path()).await.map(drop),
-            ada.resolve(resolving).await.map(drop),
+            ada.stat_path("/ada/x").await.map(drop),
+            ada.resolve_path("/ada/x").await.map(drop),
             ada.list(listing).await.map(drop),
             ada.search(searching).await.map(drop),
             ada.trash("/ada").await.map(drop),
@@ -635,10 +595,7 @@ async fn cluster_requests_need_the_right_certificate_id_and_epoch() {
     let mut beta = Cluster::new(&installation, &supernode.address, "beta", 2);
     beta.status.name = "alpha".to_owned();
     assert_eq!(code(beta.send(beta.report()).await), "E_CERTIFICATE");
-    let session = {
-        let opening = root.opening("/root/x").await;
-        root.open_upload(opening).await.unwrap()
-    };
+    let session = root.open_path("/root/x").await.unwrap();
     beta.id = alpha.id;
     assert_eq!(code(beta.publish(beta.publishing(&[session.upload_id])).await), "E_CERTIFICATE");
     // A client without a certificate.

@@ -87,12 +87,7 @@ async fn retried_creation_returns_its_store_and_heartbeats_carry_it_until_the_pu
     let world = World::start().await;
     let (root, cluster) = (&world.root, &world.cluster);
     let born = root.hello(hello()).await.unwrap().names_time_millis;
-    let keyed = || {
-        let mut request = root.request(new_store("db", 64));
-        request.metadata_mut().insert(proto::IDEMPOTENCY_KEY_HEADER, "07".repeat(16).parse().unwrap());
-        request.metadata_mut().insert(proto::IDEMPOTENCY_BORN_HEADER, born.into());
-        request
-    };
+    let keyed = || crate::requests::keyed(root, new_store("db", 64), 7, born);
     // The store fills the cluster, so the retry would fail if it tried to place the store again.
     let created = world.create(keyed).await.unwrap();
     assert_eq!(world.create(keyed).await.unwrap(), created);

@@ -51,7 +51,5 @@ async fn every_keyed_request_gets_its_first_reply_again() {
 
     table.as_root(names::SetUserEnabledRequest { user: "ops".into(), enabled: false }).await;
     table.retry_all("after the login has ended", Needs::Token).await;
-    for supernode in three.supernodes {
-        supernode.stop().await;
-    }
+    three.stop().await;
 }

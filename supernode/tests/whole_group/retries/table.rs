@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
 use crate::groups::ThreeSupernodes;
-use crate::support::{Cluster, Installation, Outcome, ROOT_PASSWORD, hello, opened};
+use crate::support::{Cluster, Installation, Outcome, ROOT_PASSWORD, hello, new_user, opened};
 
 pub const PASSWORD: &str = "long enough";
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(100);
@@ -128,15 +128,7 @@ impl Table {
             rows: Vec::new(),
             clusters: JoinSet::new(),
         };
-        let role = names::UserRole::Admin.into();
-        table
-            .as_root(names::CreateUserRequest {
-                name: "ops".into(),
-                password: PASSWORD.into(),
-                role,
-                ..Default::default()
-            })
-            .await;
+        table.as_root(new_user("ops", PASSWORD, names::UserRole::Admin)).await;
         table.ops.log_in("ops", PASSWORD).await;
         table
     }

@@ -1,6 +1,5 @@
 //! Supernodes within one process, with real TLS, real files and loopback connections. The tests act as the clusters.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use common::encryption::MasterKeys;
@@ -66,25 +65,24 @@ impl Installation {
     /// A channel to a supernode for a client without a certificate.
     pub fn channel(&self, address: &str) -> Channel {
         let config = tls::client_config(self.authority.certificate_pem(), ALPN_CONTROL).unwrap();
-        let network = Network::tcp(None);
-        proto::control::connect(&network, address, &Role::Supernode, Arc::new(config)).unwrap()
+        proto::control::connect(&Network::tcp(None), address, &Role::Supernode, Arc::new(config)).unwrap()
     }
 
     /// A channel to a supernode for a gateway.
     pub fn gateway_channel(&self, address: &str) -> Channel {
-        let directory = self.root.path().join("tls-gateway");
-        if !directory.exists() {
-            self.authority.issue(&Role::Gateway, &[], &directory).unwrap();
-        }
-        self.node_channel(address, &Identity::load(&directory).unwrap())
+        self.node_channel(address, &self.identity("tls-gateway", &Role::Gateway))
     }
 
     /// The identity of the node `node` of the cluster `name`.
     pub fn node_identity(&self, name: &str, node: &str) -> Identity {
-        let directory: PathBuf = self.root.path().join(format!("tls-{name}-{node}"));
+        self.identity(&format!("tls-{name}-{node}"), &Role::Chunkserver(name.to_owned()))
+    }
+
+    /// Issues the identity when it is first needed.
+    fn identity(&self, directory: &str, role: &Role) -> Identity {
+        let directory = self.root.path().join(directory);
         if !directory.exists() {
-            let role = Role::Chunkserver(name.to_owned());
-            self.authority.issue(&role, &[], &directory).unwrap();
+            self.authority.issue(role, &[], &directory).unwrap();
         }
         Identity::load(&directory).unwrap()
     }
@@ -92,8 +90,7 @@ impl Installation {
     /// A channel to a supernode for a node with `identity`.
     pub fn node_channel(&self, address: &str, identity: &Identity) -> Channel {
         let config = identity.client_config(ALPN_CONTROL).unwrap();
-        let network = Network::tcp(None);
-        proto::control::connect(&network, address, &Role::Supernode, Arc::new(config)).unwrap()
+        proto::control::connect(&Network::tcp(None), address, &Role::Supernode, Arc::new(config)).unwrap()
     }
 }
 
@@ -265,13 +262,7 @@ impl Client {
 
     /// Creates a user, as administrator, and logs in as that user.
     pub async fn with_user(&self, name: &str) -> Self {
-        let request = names::CreateUserRequest {
-            name: name.to_owned(),
-            password: format!("password of {name}"),
-            role: names::UserRole::User.into(),
-            ..names::CreateUserRequest::default()
-        };
-        self.create_user(request).await.unwrap();
+        self.create_user(new_user(name, &format!("password of {name}"), names::UserRole::User)).await.unwrap();
         self.login(name, &format!("password of {name}")).await
     }
 
@@ -322,6 +313,26 @@ impl Client {
         }
     }
 
+    pub async fn open_path(&self, path: &str) -> Outcome<names::UploadSession> {
+        self.open_upload(self.opening(path).await).await
+    }
+
+    pub async fn upload_status(&self, upload_id: u64) -> Outcome<names::UploadStatus> {
+        self.get_upload(names::GetUploadRequest { upload_id, wait_millis: 0 }).await
+    }
+
+    pub async fn abort(&self, upload_id: u64) -> Outcome<names::UploadStatus> {
+        self.abort_upload(names::AbortUploadRequest { upload_id }).await
+    }
+
+    pub async fn mkdir(&self, path: &str) -> Outcome<names::Entry> {
+        self.make_directory(names::MakeDirectoryRequest { path: path.to_owned(), ..Default::default() }).await
+    }
+
+    pub async fn resolve_path(&self, path: &str) -> Outcome<names::ResolveReply> {
+        self.resolve(names::ResolveRequest { path: path.to_owned(), ..Default::default() }).await
+    }
+
     pub async fn stat_path(&self, path: &str) -> Outcome<names::Entry> {
         let request = names::StatRequest { path: path.to_owned(), ..Default::default() };
         self.stat(request).await
@@ -349,15 +360,12 @@ impl Client {
     }
 
     pub async fn delete_path(&self, path: &str, recursive: bool, permanent: bool) -> Outcome<names::DeleteReply> {
-        let request = names::DeleteRequest {
-            path: path.to_owned(),
-            recursive,
-            permanent,
-            if_version: None,
-            ..Default::default()
-        };
-        self.delete(request).await
+        self.delete(names::DeleteRequest { path: path.to_owned(), recursive, permanent, ..Default::default() }).await
     }
+}
+
+pub fn new_user(name: &str, password: &str, role: names::UserRole) -> names::CreateUserRequest {
+    names::CreateUserRequest { name: name.into(), password: password.into(), role: role.into(), ..Default::default() }
 }
 
 pub fn hello() -> names::HelloRequest {
@@ -423,8 +431,6 @@ impl Cluster {
             epoch: self.epoch,
             status: Some(self.status.clone()),
             feature_level: raft_server::cluster_levels::PREVIOUS_LEVEL.get(),
-            releases_recorded: 0,
-            abandoned_uploads: Vec::new(),
             ..registry::HeartbeatRequest::default()
         }
     }
@@ -474,8 +480,7 @@ impl Cluster {
 
     /// Opens and publishes a file of 100 bytes. Returns its version.
     pub async fn put(&self, client: &Client, path: &str) -> u64 {
-        let opening = client.opening(path).await;
-        let session = client.open_upload(opening).await.unwrap();
+        let session = client.open_path(path).await.unwrap();
         let reply = self.publish(self.publishing(&[session.upload_id])).await.unwrap();
         assert!(reply.outcomes[0].published, "{reply:?}");
         session.upload_id
