@@ -13,7 +13,7 @@ use rcgen::{
     KeyUsagePurpose,
 };
 
-use crate::restart::{StopOnDrop, run_load};
+use crate::restart::{run_load, under_load};
 
 /// The certificate expiry metric, documented in `docs/reference/metrics.md`.
 const EXPIRY: &str = "dbfs_certificate_expiry_timestamp_seconds";
@@ -31,11 +31,10 @@ fn ca_is_rotated_under_load() {
     std::fs::write(data.join("dbfs-local.lock"), "").unwrap();
     installation.launch(&mut installation.up(&dbfs_binary(), Shape::ONE_CLUSTER));
     a_node_gets_a_foreign_certificate(&mut installation, &foreign);
-    let (caller, is_over) = (installation.caller(), AtomicBool::new(false));
+    let caller = installation.caller();
     let scratch = installation.scratch().to_owned();
-    let rounds = std::thread::scope(|scope| {
-        let load = scope.spawn(|| run_load(&caller, &scratch, &is_over));
-        let ending = StopOnDrop(&is_over);
+    let load = |is_over: &AtomicBool| run_load(&caller, &scratch, is_over);
+    let rounds = under_load(load, || {
         let data = data.to_str().unwrap();
         let rotate = |step: &str| installation.run(["cert", "rotate", step, "--ca-dir", &ca, data]);
         let missing = |step: &str, earlier: &str| {
@@ -55,8 +54,6 @@ fn ca_is_rotated_under_load() {
             installation.restart(name, &[]);
             installation.wait_until_healthy();
         }
-        drop(ending);
-        load.join().unwrap()
     });
     assert!(rounds > 0);
     certificates_are_renewed(&installation, &ca);

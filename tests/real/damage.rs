@@ -13,6 +13,7 @@ use common::random::Random;
 use common::time::Clock;
 use dbfs_tests::{Installation, Ran, Role, Shape, digest_of, is_ready, until, write_generated};
 use serde_json::Value;
+use walkdir::WalkDir;
 
 use crate::repair::holders;
 use crate::settings::{DROP_SOON, Overrides, SCRUB_SOON, SMALL_SEGMENTS};
@@ -142,19 +143,14 @@ fn is_fully_healthy(status: &Value) -> bool {
 
 /// Groups the node's files by kind. For example, all segments form one kind.
 fn files_by_kind(directory: &Path) -> BTreeMap<String, Vec<PathBuf>> {
-    let (mut kinds, mut directories) = (BTreeMap::<String, Vec<PathBuf>>::new(), vec![directory.to_owned()]);
-    while let Some(next) = directories.pop() {
-        for path in std::fs::read_dir(next).unwrap().map(|entry| entry.unwrap().path()) {
-            if path.is_dir() {
-                directories.push(path);
-                continue;
-            }
-            let name = path.strip_prefix(directory).unwrap().to_str().unwrap().to_owned();
-            // Skip files that are rebuilt: SQLite's WAL index and a supernode's search index.
-            if path.metadata().unwrap().len() > 0 && !name.ends_with("-shm") && !name.starts_with("search.db") {
-                let kind = name.split_once("-0").map_or(name.as_str(), |(kind, _)| kind);
-                kinds.entry(kind.to_owned()).or_default().push(path);
-            }
+    let mut kinds = BTreeMap::<String, Vec<PathBuf>>::new();
+    let paths = WalkDir::new(directory).into_iter().map(|entry| entry.unwrap().into_path());
+    for path in paths.filter(|path| !path.is_dir()) {
+        let name = path.strip_prefix(directory).unwrap().to_str().unwrap().to_owned();
+        // Skip files that are rebuilt: SQLite's WAL index and a supernode's search index.
+        if path.metadata().unwrap().len() > 0 && !name.ends_with("-shm") && !name.starts_with("search.db") {
+            let kind = name.split_once("-0").map_or(name.as_str(), |(kind, _)| kind);
+            kinds.entry(kind.to_owned()).or_default().push(path);
         }
     }
     kinds

@@ -166,6 +166,11 @@ impl CrashFixture {
     }
 }
 
+/// The fail points before and after each of `transitions`.
+fn points_around(transitions: &[&str]) -> Vec<String> {
+    transitions.iter().flat_map(|transition| ["before", "after"].map(|side| format!("{transition}:{side}"))).collect()
+}
+
 fn text(value: &serde_json::Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
 }
@@ -181,8 +186,7 @@ fn crash_at_seal_or_publish_loses_and_duplicates_nothing() {
     ];
     let mut files = 0;
     for (role, transition) in points {
-        for side in ["before", "after"] {
-            let point = format!("{transition}:{side}");
+        for point in points_around(&[transition]) {
             walk.arm(role, &point);
             let path = format!("/admin/file {}", walk.round);
             let ended = walk.upload(&path);
@@ -214,8 +218,7 @@ fn upload_survives_a_death_in_the_middle_of_a_chunk() {
 fn crash_during_a_refusal_keeps_the_first_version() {
     let mut walk = CrashFixture::start(&[]);
     for (role, transition) in [(Role::Supernode, "session.refused"), (Role::Chunkserver, "version.refused")] {
-        for side in ["before", "after"] {
-            let point = format!("{transition}:{side}");
+        for point in points_around(&[transition]) {
             walk.arm(role, &point);
             let path = format!("/admin/file {}", walk.round);
             let mut late = walk
@@ -254,8 +257,7 @@ fn death_during_reclaim_drops_only_deleted_data() {
         (Role::Chunkserver, "version.gone"),
     ];
     for (role, transition) in points {
-        for side in ["before", "after"] {
-            let point = format!("{transition}:{side}");
+        for point in points_around(&[transition]) {
             walk.upload("/admin/doomed");
             walk.restart_until_healthy();
             walk.arm(role, &point);
@@ -283,8 +285,7 @@ fn death_during_reclaim_drops_only_deleted_data() {
 fn crash_during_a_trash_restore_restores_the_file_once() {
     let mut walk = CrashFixture::start(&[]);
     walk.upload("/admin/back");
-    for side in ["before", "after"] {
-        let point = format!("version.restored:{side}");
+    for point in points_around(&["version.restored"]) {
         walk.arm(Role::Supernode, &point);
         walk.run(&["delete", "--yes", "/admin/back"], &[0]);
         let mut ended = 0;
@@ -310,8 +311,7 @@ fn crash_while_abandoning_upload_leaves_nothing_visible() {
         let mut walk = CrashFixture::start(&[SMALL_CHUNKS, timers].concat());
         walk.installation.generate(SOURCE_BYTES, 8);
         let open_in_cluster = |walk: &CrashFixture| walk.installation.status()?["clusters"][0]["uploads_open"].as_u64();
-        for side in ["before", "after"] {
-            let point = format!("{transition}:{side}");
+        for point in points_around(&[transition]) {
             walk.arm(role, &point);
             let mut upload = PausedUpload::begin(&walk.installation, &walk.installation.source(), "/admin/f");
             if role == Role::Chunkserver {
@@ -337,15 +337,12 @@ fn crash_while_abandoning_upload_leaves_nothing_visible() {
 fn crash_while_a_node_is_declared_dead_loses_nothing() {
     let mut walk = CrashFixture::with_one_supernode(NOTICE_SOON);
     walk.upload("/admin/kept");
-    for transition in ["node.suspected", "node.died"] {
-        for side in ["before", "after"] {
-            let point = format!("{transition}:{side}");
-            walk.arm(Role::Chunkserver, &point);
-            let silent = walk.kill_follower();
-            walk.wait_for_other_crash(&silent, &point);
-            walk.restart_until_healthy();
-            walk.check("/admin/kept");
-        }
+    for point in points_around(&["node.suspected", "node.died"]) {
+        walk.arm(Role::Chunkserver, &point);
+        let silent = walk.kill_follower();
+        walk.wait_for_other_crash(&silent, &point);
+        walk.restart_until_healthy();
+        walk.check("/admin/kept");
     }
 }
 
@@ -357,8 +354,7 @@ fn death_while_a_node_returns_loses_nothing() {
     {
         let mut walk = CrashFixture::with_one_supernode(deadlines);
         walk.upload("/admin/kept");
-        for side in ["before", "after"] {
-            let point = format!("{transition}:{side}");
+        for point in points_around(&[transition]) {
             walk.arm(Role::Chunkserver, &point);
             let silent = walk.kill_follower();
             let expected = (silent.clone(), state.to_owned());
@@ -373,10 +369,9 @@ fn death_while_a_node_returns_loses_nothing() {
 #[test]
 #[ignore = "soak"]
 fn crash_during_node_admission_creates_no_duplicate_node() {
-    for side in ["before", "after"] {
+    for point in points_around(&["node.admitted"]) {
         let mut walk = CrashFixture::with_one_supernode(&[]);
         walk.upload("/admin/kept");
-        let point = format!("node.admitted:{side}");
         walk.arm(Role::Chunkserver, &point);
         let emptied = walk.kill_follower();
         std::fs::remove_dir_all(walk.installation.data().join(&emptied).join("data")).unwrap();
@@ -398,21 +393,18 @@ fn crash_during_node_admission_creates_no_duplicate_node() {
 fn drain_and_undrain_complete_despite_a_crash() {
     let mut walk = CrashFixture::with_one_supernode(&[]);
     walk.upload("/admin/kept");
-    for transition in ["node.draining", "node.drained", "node.kept"] {
-        for side in ["before", "after"] {
-            let point = format!("{transition}:{side}");
-            walk.arm(Role::Chunkserver, &point);
-            let mut ended = 0;
-            for order in [&["node", "drain", "--wait", "alpha-1"][..], &["node", "undrain", "alpha-1"]] {
-                until(&format!("the command {order:?} to succeed"), || {
-                    let (ran, restarted) = walk.installation.run_supervised(order);
-                    ended += restarted;
-                    ran.code == 0
-                });
-            }
-            assert!(ended > 0, "no process has reached {point}");
-            walk.check("/admin/kept");
+    for point in points_around(&["node.draining", "node.drained", "node.kept"]) {
+        walk.arm(Role::Chunkserver, &point);
+        let mut ended = 0;
+        for order in [&["node", "drain", "--wait", "alpha-1"][..], &["node", "undrain", "alpha-1"]] {
+            until(&format!("the command {order:?} to succeed"), || {
+                let (ran, restarted) = walk.installation.run_supervised(order);
+                ended += restarted;
+                ran.code == 0
+            });
         }
+        assert!(ended > 0, "no process has reached {point}");
+        walk.check("/admin/kept");
     }
 }
 
@@ -446,10 +438,9 @@ fn node_retirement_completes_despite_a_crash() {
 #[test]
 #[ignore = "soak"]
 fn death_at_the_report_of_a_damaged_copy_loses_nothing() {
-    for side in ["before", "after"] {
+    for point in points_around(&["replica.suspected"]) {
         let mut walk = CrashFixture::with_one_supernode(&[]);
         walk.upload("/admin/kept");
-        let point = format!("replica.suspected:{side}");
         walk.arm(Role::Chunkserver, &point);
         // Pause repair, so that the copy is not replaced before the test sees it as suspect.
         walk.run(&["heal", "pause"], &[0]);

@@ -5,11 +5,13 @@ use std::process::Stdio;
 
 use dbfs_tests::{Foreground, Installation, Shape, dbfs_binary, interruptible, signal, until};
 
+fn read_running(installation: &Installation) -> Option<serde_json::Value> {
+    serde_json::from_slice(&std::fs::read(installation.data().join("running.json")).ok()?).ok()
+}
+
 /// The process id of `name`, from `running.json`.
 fn pid(installation: &Installation, name: &str) -> Option<u32> {
-    let text = std::fs::read_to_string(installation.data().join("running.json")).ok()?;
-    let running: serde_json::Value = serde_json::from_str(&text).ok()?;
-    u32::try_from(running["processes"][name]["pid"].as_u64()?).ok()
+    u32::try_from(read_running(installation)?["processes"][name]["pid"].as_u64()?).ok()
 }
 
 fn log_contains(log: &Path, text: &str) -> bool {
@@ -25,12 +27,7 @@ fn foreground_up_survives_a_replaced_binary_and_a_second_up() {
     let mut up = interruptible(&installation.up(&program, Shape::SMALLEST));
     up.stdout(Stdio::null()).stderr(std::fs::File::create(&log).unwrap());
     let mut foreground = Foreground(up.spawn().unwrap());
-    let supervises = || {
-        let text = std::fs::read_to_string(installation.data().join("running.json")).ok()?;
-        let running: serde_json::Value = serde_json::from_str(&text).ok()?;
-        running["supervisor"].is_object().then_some(())
-    };
-    until("the installation to be up", supervises);
+    until("the installation to be up", || read_running(&installation).filter(|it| it["supervisor"].is_object()));
     installation.adopt();
 
     // An upgrade replaces the binary. Running processes continue, and restarts still use the old binary.

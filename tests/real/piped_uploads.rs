@@ -2,22 +2,18 @@
 
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 
+use chunkstore::offline::is_segment;
 use dbfs_tests::{Installation, Ran, Shape, until};
 
 use crate::placement::set_capacity;
 
 const MIB: u64 = 1 << 20;
 
-fn segment_bytes(directory: &Path) -> u64 {
-    let entries = std::fs::read_dir(directory).unwrap().flatten();
-    let bytes = entries.map(|entry| match entry.metadata() {
-        Ok(found) if found.is_dir() => segment_bytes(&entry.path()),
-        Ok(found) if entry.file_name().to_string_lossy().starts_with("segment-") => found.blocks() * 512,
-        _ => 0,
-    });
-    bytes.sum()
+pub(crate) fn segment_bytes(installation: &Installation) -> u64 {
+    let files = walkdir::WalkDir::new(installation.data()).into_iter().flatten();
+    let segments = files.filter(|file| is_segment(file.path()));
+    segments.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.blocks() * 512).sum()
 }
 
 #[test]
@@ -39,5 +35,5 @@ fn short_streams_fit_the_reported_room_and_leave_nothing_allocated() {
     }));
 
     uploads.into_iter().for_each(|upload| drop(upload.join().unwrap().ok()));
-    until("the unused space to be freed", || segment_bytes(&installation.data()) < 48 * MIB);
+    until("the unused space to be freed", || segment_bytes(&installation) < 48 * MIB);
 }

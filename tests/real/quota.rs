@@ -9,7 +9,7 @@ use common::net::Network;
 use common::random::Random;
 use common::time::Clock;
 use common::tls::Role;
-use dbfs_tests::{Installation, Shape, eventually, until};
+use dbfs_tests::{Installation, Ran, Shape, eventually, until};
 use proto::bulk::blocks;
 use proto::bulk::dial::{Dialer, Target};
 use proto::bulk::error::Error;
@@ -55,9 +55,8 @@ struct HostileClient {
 
 impl HostileClient {
     async fn new(installation: &Installation) -> Self {
-        let mut add = installation.command();
-        add.env("DBFS_NEW_PASSWORD", PASSWORD).args(["user", "add", "--quota", "4MiB", "mallory"]);
-        assert!(add.output().unwrap().status.success());
+        let add = ["user", "add", "--quota", "4MiB", "mallory"];
+        Ran::of(installation.command().env("DBFS_NEW_PASSWORD", PASSWORD).args(add)).ok();
         let leader = installation.find(&installation.leader_of("alpha"));
         let mut user = Caller::client(installation, "mallory", &[]);
         let supernode = &installation.processes[0].control;

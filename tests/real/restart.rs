@@ -91,19 +91,15 @@ fn each_port_is_replaced_once() {
 #[test]
 fn a_rolling_restart_fails_no_command() {
     let mut installation = Installation::start(Shape::ONE_CLUSTER);
-    let (caller, is_over) = (installation.caller(), AtomicBool::new(false));
+    let caller = installation.caller();
     let scratch = installation.scratch().to_owned();
-    let names = installation.names("");
-    let rounds = std::thread::scope(|scope| {
-        let load = scope.spawn(|| run_load(&caller, &scratch, &is_over));
-        let ending = StopOnDrop(&is_over);
-        for name in names {
+    let load = |is_over: &AtomicBool| run_load(&caller, &scratch, is_over);
+    let rounds = under_load(load, || {
+        for name in installation.names("") {
             installation.terminate(&name);
             installation.restart(&name, &[]);
             installation.wait_until_healthy();
         }
-        drop(ending);
-        load.join().unwrap()
     });
     assert!(rounds > 0);
 }
@@ -125,6 +121,31 @@ pub(crate) fn run_load(caller: &Caller, scratch: &Path, is_over: &AtomicBool) ->
         rounds += 1;
     }
     rounds
+}
+
+/// Runs `work` while another thread runs `load`, which must return once its flag is set. Returns the result of `load`.
+pub(crate) fn under_load<T: Send>(load: impl FnOnce(&AtomicBool) -> T + Send, work: impl FnOnce()) -> T {
+    let is_over = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let load = scope.spawn(|| load(&is_over));
+        let ending = StopOnDrop(&is_over);
+        work();
+        drop(ending);
+        load.join().unwrap()
+    })
+}
+
+/// Uploads `source` to `/admin/during/0`, `/admin/during/1` and so on while `work` runs. Returns the number of files.
+pub(crate) fn upload_during(caller: &Caller, source: &str, work: impl FnOnce()) -> usize {
+    let upload = |is_over: &AtomicBool| {
+        let mut count = 0;
+        while !is_over.load(Ordering::Relaxed) {
+            caller.run(["upload", source, &format!("/admin/during/{count}")]).ok();
+            count += 1;
+        }
+        count
+    };
+    under_load(upload, work)
 }
 
 /// Dropping this guard stops the load, even if the test fails.

@@ -8,7 +8,7 @@ use common::ids::{AttemptId, ClusterId, NodeId};
 use common::net::Network;
 use common::time::Clock;
 use common::tls::Role;
-use dbfs_tests::{Installation, Process, Role as ProcessRole, Shape, eventually, transient, until};
+use dbfs_tests::{Installation, Process, Ran, Role as ProcessRole, Shape, eventually, transient, until};
 use proto::bulk::dial::{Dialer, Target};
 use proto::bulk::frame::DATA_BYTES_MAX;
 use proto::bulk::message::GetRequest;
@@ -184,9 +184,7 @@ fn spawn_slow_command(installation: &Installation, user: &str, arguments: &[&str
 
 fn add_users(installation: &Installation, source: &str, users: &[&str]) {
     for user in users {
-        let mut add = installation.command();
-        add.env("DBFS_NEW_PASSWORD", PASSWORD).args(["user", "add", user]);
-        assert!(add.output().unwrap().status.success());
+        Ran::of(installation.command().env("DBFS_NEW_PASSWORD", PASSWORD).args(["user", "add", user])).ok();
         installation.run(["upload", source, &format!("/{user}/file")]).ok();
     }
 }

@@ -2,15 +2,16 @@
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{ChildStdout, Command, Stdio};
 
-use dbfs_tests::{Installation, Shape, dbfs_binary, interruptible, reserve, signal, started_by, until};
+use dbfs_tests::{Foreground, Installation, Shape, dbfs_binary, interruptible, reserve, signal, started_by, until};
 
 use crate::terminal::check_top_restores_terminal;
 
 /// A running command with its unread output.
 struct Running {
-    child: Child,
+    /// Its own children exit when their lifeline pipe closes.
+    child: Foreground,
     out: BufReader<ChildStdout>,
 }
 
@@ -18,7 +19,7 @@ impl Running {
     fn start(mut command: Command) -> Self {
         let mut child = command.stderr(Stdio::null()).spawn().unwrap();
         let out = BufReader::new(child.stdout.take().unwrap());
-        Self { child, out }
+        Self { child: Foreground(child), out }
     }
 
     /// Reads until a line contains `text`.
@@ -32,20 +33,13 @@ impl Running {
     }
 
     fn signal(&self, name: &str) {
-        signal(self.child.id(), name);
+        signal(self.child.0.id(), name);
     }
 
     fn wait_for_exit_code(mut self) -> Option<i32> {
         // Drains the output, so that a process that is still writing can exit.
         std::io::copy(&mut self.out, &mut std::io::sink()).unwrap();
-        self.child.wait().unwrap().code()
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // The child's own children exit when their lifeline pipe closes.
-        let _ = self.child.kill().and_then(|()| self.child.wait());
+        self.child.0.wait().unwrap().code()
     }
 }
 
@@ -116,14 +110,14 @@ fn interrupt_a_prompt(installation: &Installation) {
     let mut command = interruptible(command.env("TOKIO_WORKER_THREADS", "1"));
     command.stdin(Stdio::piped());
     let mut asking = Running::start(command);
-    let threads = format!("/proc/{}/task", asking.child.id());
+    let threads = format!("/proc/{}/task", asking.child.0.id());
     until("the command to read its input", || {
         let threads = std::fs::read_dir(&threads).ok()?.flatten();
         let mut calls = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("syscall")).ok());
         calls.any(|call| reads_stdin(&call)).then_some(())
     });
     asking.signal("INT");
-    let ended = until("the command to exit", || asking.child.try_wait().unwrap());
+    let ended = until("the command to exit", || asking.child.0.try_wait().unwrap());
     assert_eq!(ended.code(), Some(130));
 }
 

@@ -1,31 +1,22 @@
 //! Tests leadership transfers in the names group and in a cluster, and replacing a supernode under client load.
 
-use std::process::{Child, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::process::Stdio;
 
-use dbfs_tests::{Installation, Shape, own_ports, until, write_generated};
+use dbfs_tests::{Foreground, Installation, Shape, own_ports, until};
 use serde_json::Value;
 
-/// A manually added supernode. It is killed when the test ends.
-struct AddedSupernode(Child);
-
-impl Drop for AddedSupernode {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
+use crate::restart::upload_during;
 
 /// Starts `supernode-4` as `docs/operate/nodes-and-disks.md` describes. Other settings come from the configuration of
 /// `supernode-2`.
-fn add_supernode(installation: &mut Installation) -> AddedSupernode {
+fn add_supernode(installation: &Installation) -> Foreground {
     let at = |name: &str| installation.scratch().join(name).display().to_string();
     let (identity, data, port) = (at("identity of supernode-4"), at("data of supernode-4"), own_ports(2));
     let ca = installation.data().join("ca").display().to_string();
     let issue = ["cert", "issue", "--ca-dir", &ca, "--supernode", "--host", "127.0.0.1", &identity];
     installation.run(issue).ok();
     let mut command = installation.command();
-    command.args(["supernode", "--config"]).arg(&installation.process("supernode-2").config);
+    command.args(["supernode", "--config"]).arg(&installation.find("supernode-2").config);
     command
         .env("DBFS__SUPERNODE__NAME", "supernode-4")
         .env("DBFS__SUPERNODE__LISTEN", format!("127.0.0.1:{port}"))
@@ -33,7 +24,7 @@ fn add_supernode(installation: &mut Installation) -> AddedSupernode {
         .env("DBFS__SUPERNODE__IDENTITY_DIR", identity)
         .env("DBFS__METRICS__LISTEN", format!("127.0.0.1:{}", port + 1));
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    AddedSupernode(command.spawn().unwrap())
+    Foreground(command.spawn().unwrap())
 }
 
 fn supernode(installation: &Installation, name: &str) -> Option<Value> {
@@ -69,28 +60,14 @@ fn admin_transfers_leadership_and_replaces_a_supernode() {
     let removal = installation.run(["cluster", "remove-voter", "supernodes", "supernode-1"]);
     removal.refuses("no other member can take its vote");
 
-    let _added = add_supernode(&mut installation);
+    let _added = add_supernode(&installation);
     until("the new supernode to catch up", || {
         (supernode(&installation, "supernode-4")?["replication"] == "up_to_date").then_some(())
     });
-    let source = installation.scratch().join("small");
-    write_generated(&source, 300_000, 1);
+    installation.generate(300_000, 1);
     let victim = installation.leader_of("names");
-    let is_over = AtomicBool::new(false);
-    let uploaded = std::thread::scope(|scope| {
-        let load = scope.spawn(|| {
-            let mut count = 0;
-            while !is_over.load(Ordering::Relaxed) {
-                let path = format!("/admin/during/{count}");
-                installation.run(["upload", source.to_str().unwrap(), &path]).ok();
-                count += 1;
-            }
-            count
-        });
-        let drained = installation.run(["node", "drain", "--wait", &victim]);
-        is_over.store(true, Ordering::Relaxed);
-        drained.ok();
-        load.join().unwrap()
+    let uploaded = upload_during(&installation.caller(), &installation.source(), || {
+        installation.run(["node", "drain", "--wait", &victim]).ok();
     });
     assert!(uploaded > 0);
     let info = installation.run(["node", "info", &victim]).ok();

@@ -58,9 +58,7 @@ impl Tenant {
         // Reserve first: a test that holds a reservation never waits, so it cannot block the other tenants.
         let reservation = reserve(PROCESSES);
         let installation = shared_installation(shared, overrides);
-        let mut add = installation.command();
-        add.args(["user", "add", name]).env("DBFS_NEW_PASSWORD", PASSWORD);
-        Ran::of(&mut add).ok();
+        Ran::of(installation.command().env("DBFS_NEW_PASSWORD", PASSWORD).args(["user", "add", name])).ok();
         let home = tempfile::tempdir_in(installation.scratch()).unwrap();
         let tenant = Self { home, installation, _reservation: reservation };
         let mut login = tenant.command();

@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
 use crate::budget::reserve;
+use crate::skip::skip;
 use crate::tier::is_first_tier;
 
 /// Set in the isolated process.
@@ -52,4 +53,15 @@ pub fn isolate(programs: &str, processes: u32) -> Isolation {
     }
     assert!(child.wait().is_ok_and(|status| status.success()) && has_passed, "{test} has failed in its namespaces");
     Isolation::Passed
+}
+
+/// Like [`isolate`], and returns whether the caller must continue the test. Without a prerequisite, reports a skipped
+/// test with `reason`.
+#[track_caller]
+pub fn enter_namespaces(programs: &str, processes: u32, reason: &str) -> bool {
+    let isolation = isolate(programs, processes);
+    if isolation == Isolation::Unavailable {
+        skip(reason);
+    }
+    isolation == Isolation::Inside
 }

@@ -49,7 +49,7 @@ pub use files::{digest_of, write_generated};
 pub use firewall::Firewall;
 pub use hosts::{Filter, Hosts};
 pub use installation::{Caller, Installation, Ran, Shape, http_get, is_ready};
-pub use isolation::{Isolation, isolate};
+pub use isolation::{Isolation, enter_namespaces, isolate};
 pub use page::check_page;
 pub use ports::own_ports;
 pub use process::{Foreground, Process, Role, interruptible, peak_memory_of, signal, started_by};

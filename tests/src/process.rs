@@ -114,6 +114,7 @@ impl Process {
 }
 
 /// A child process that is killed when this value is dropped.
+#[derive(Debug)]
 pub struct Foreground(pub Child);
 
 impl Drop for Foreground {

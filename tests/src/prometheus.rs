@@ -4,19 +4,20 @@ use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
 use crate::installation::Ran;
 use crate::ports::own_ports;
+use crate::process::Foreground;
 use crate::skip::skip;
 use crate::wait::until;
 
 /// A running Prometheus. Dropping it kills the process.
 #[derive(Debug)]
 pub struct Prometheus {
-    child: Child,
+    _child: Foreground,
     address: String,
 }
 
@@ -49,7 +50,7 @@ impl Prometheus {
             .stderr(log)
             .spawn()
             .expect("prometheus starts");
-        let started = Self { child, address };
+        let started = Self { _child: Foreground(child), address };
         until("Prometheus to answer", || started.get("/-/ready")?.contains(" 200 ").then_some(()));
         started
     }
@@ -95,13 +96,6 @@ impl Prometheus {
         let mut answer = String::new();
         stream.read_to_string(&mut answer).ok()?;
         Some(answer)
-    }
-}
-
-impl Drop for Prometheus {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

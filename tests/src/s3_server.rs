@@ -1,20 +1,22 @@
 //! A real S3 server (MinIO) on loopback, for the tests of tiers.
 
 use std::os::unix::fs::PermissionsExt;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
 use crate::installation::http_get;
 use crate::ports::own_ports;
+use crate::process::Foreground;
 use crate::skip::skip;
 use crate::wait::until;
 
 /// A server with two empty buckets. Dropping it kills the process and deletes the objects.
 pub struct S3Server {
+    /// Declared first, so that the process ends before its directory is deleted.
+    child: Option<Foreground>,
     directory: TempDir,
     address: String,
-    child: Option<Child>,
 }
 
 impl S3Server {
@@ -65,10 +67,7 @@ impl S3Server {
 
     /// Sends SIGKILL and waits until the process has exited.
     pub fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.child = None;
     }
 
     /// Restarts the server with the same address and objects, and waits until it accepts writes.
@@ -84,15 +83,9 @@ impl S3Server {
         minio.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off"), ("MINIO_CI_CD", "on")]);
         minio.current_dir(self.directory.path()).env("HOME", self.directory.path());
         minio.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        self.child = Some(minio.spawn().expect("minio starts"));
+        self.child = Some(Foreground(minio.spawn().expect("minio starts")));
         until("MinIO to be ready", || {
             http_get(&self.address, "/minio/health/cluster").is_ok_and(|answer| answer.starts_with("HTTP/1.1 200"))
         });
-    }
-}
-
-impl Drop for S3Server {
-    fn drop(&mut self) {
-        self.kill();
     }
 }

@@ -6,7 +6,7 @@ mod reports;
 mod service;
 mod table;
 
-use dbfs_tests::{DiskFault, DiskFaults, Hosts, Installation, Isolation, Shape, isolate, skip, until};
+use dbfs_tests::{DiskFault, DiskFaults, Hosts, Installation, Shape, enter_namespaces, until};
 
 use self::service::Service;
 use self::table::{CLIENTS, Cut, Direction, Packets, cuts_of};
@@ -73,13 +73,8 @@ fn every_cut_of_a_host_that_is_being_replaced_is_survived() {
 
 /// Returns `None` if the test has run in another process, or cannot run here.
 fn start_on_hosts(settings: Overrides) -> Option<(Installation, Hosts)> {
-    match isolate(Hosts::PROGRAMS, Shape::ONE_CLUSTER.processes() + 1) {
-        Isolation::Inside => {}
-        Isolation::Passed => return None,
-        Isolation::Unavailable => {
-            skip("cuts need root, iproute2 and iptables");
-            return None;
-        }
+    if !enter_namespaces(Hosts::PROGRAMS, Shape::ONE_CLUSTER.processes() + 1, "cuts need root, iproute2 and iptables") {
+        return None;
     }
     let mut installation = Installation::start_with_gateways(Shape::ONE_CLUSTER, 1, settings);
     let hosts = Hosts::of(&mut installation);

@@ -1,17 +1,9 @@
 //! Holes take no space in uploaded replicas, in copies between nodes and in fragments.
 
-use std::os::unix::fs::MetadataExt;
-
-use chunkstore::offline::is_segment;
 use dbfs_tests::until;
 
 use super::{ErasureFixture, FILE, MIB, holders};
-
-fn allocated_bytes(fixture: &ErasureFixture) -> u64 {
-    let files = walkdir::WalkDir::new(fixture.installation.data()).into_iter().flatten();
-    let segments = files.filter(|file| is_segment(file.path()));
-    segments.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.blocks() * 512).sum()
-}
+use crate::piped_uploads::segment_bytes;
 
 #[test]
 fn sparse_file_stays_small_when_copied_and_coded_and_is_salvaged() {
@@ -22,9 +14,9 @@ fn sparse_file_stays_small_when_copied_and_coded_and_is_salvaged() {
     fixture.retry("bucket set admin --copies 3");
     fixture.send("upload", FILE, content.clone());
     until("three replicas", || fixture.chunks(FILE).iter().all(|chunk| holders(&chunk["copies"]).len() == 3));
-    until("holes in the replicas", || allocated_bytes(&fixture) < 4 * MIB as u64);
+    until("holes in the replicas", || segment_bytes(&fixture.installation) < 4 * MIB as u64);
     fixture.convert("2+2");
-    until("holes in the fragments", || allocated_bytes(&fixture) < 4 * MIB as u64);
+    until("holes in the fragments", || segment_bytes(&fixture.installation) < 4 * MIB as u64);
     fixture.assert_readable();
 
     fixture.installation.kill_all();

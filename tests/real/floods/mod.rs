@@ -12,7 +12,7 @@ use common::net::{self, Listen, Network, Pending, Transport};
 use common::shutdown::Shutdown;
 use common::time::Clock;
 use common::tls::Role;
-use dbfs_tests::{Installation, Process, Shape, eventually, reserve, until, write_generated};
+use dbfs_tests::{Installation, Process, Ran, Shape, eventually, reserve, until, write_generated};
 use futures::future::BoxFuture;
 use proto::ITEMS_PER_REQUEST_MAX;
 use proto::bulk::blocks;
@@ -367,17 +367,13 @@ pub(crate) async fn prepare(installation: &Installation, name: &'static str) -> 
     let mut user = Caller::client(installation, name, &[]);
     let mut names = NamesClient::new(user.channel(&control[0], &Role::Supernode));
     let time = names.hello(hello()).await.unwrap().into_inner().names_time_millis;
-    let mut add = installation.command();
-    add.env("DBFS_NEW_PASSWORD", PASSWORD).args(["user", "add", name]);
-    assert!(add.output().unwrap().status.success());
+    Ran::of(installation.command().env("DBFS_NEW_PASSWORD", PASSWORD).args(["user", "add", name])).ok();
     user.token = names.login(login(name, PASSWORD)).await.unwrap().into_inner().token;
     let source = installation.scratch().join("large");
     write_generated(&source, FILE_BYTES, 2);
     let large = format!("/{name}/large");
     // An upload from stdin stores the file as one chunk, which is too large for the buffers of a reader's socket.
-    let mut upload = installation.command();
-    upload.args(["upload", "-", &large]).stdin(std::fs::File::open(&source).unwrap());
-    assert!(upload.output().unwrap().status.success());
+    Ran::of(installation.command().args(["upload", "-", &large]).stdin(std::fs::File::open(&source).unwrap())).ok();
     let large = names::ResolveRequest { path: large, ..names::ResolveRequest::default() };
     let resolved = names.resolve(user.request(large)).await.unwrap().into_inner();
     // Only the leader plans chunks, but any member can return the manifest.

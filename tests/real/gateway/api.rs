@@ -4,18 +4,6 @@ use serde_json::{Value, json};
 
 use super::team::{CONTENT, Team, call};
 
-/// Follows the page tokens to the end.
-fn all_items(team: &Team, target: &str, limit: usize) -> Vec<Value> {
-    let (mut items, mut token) = (Vec::new(), String::new());
-    loop {
-        let page = team.get(&format!("{target}&limit={limit}&page_token={token}"));
-        assert!(page["items"].as_array().unwrap().len() <= limit, "{page}");
-        items.extend_from_slice(page["items"].as_array().unwrap());
-        let Some(next) = page["next_page_token"].as_str() else { return items };
-        token = next.bytes().map(|byte| format!("%{byte:02x}")).collect();
-    }
-}
-
 fn cli_items(team: &Team, command: &str) -> Vec<Value> {
     let output = team.installation.run(command.split(' ').chain(["--json"])).ok().out;
     let items: Vec<Value> = serde_json::Deserializer::from_str(&output).into_iter().map(Result::unwrap).collect();
@@ -67,7 +55,7 @@ fn documents_and_pages_equal_the_output_of_the_cli() {
         ("audit?path=/team", records),
     ] {
         for limit in [1, 3, 1000] {
-            assert_eq!(all_items(&team, target, limit), expected, "{target}, {limit} per page");
+            assert_eq!(team.admin.all_items(target, limit), expected, "{target}, {limit} per page");
         }
     }
 
@@ -84,7 +72,7 @@ fn documents_and_pages_equal_the_output_of_the_cli() {
     for step in 0..140 {
         team.change("POST move", json!({"from": format!("{deep}/{step}"), "to": format!("{deep}/{}", step + 1)}));
     }
-    let moves = all_items(&team, "audit?action=move", 1000);
+    let moves = team.admin.all_items("audit?action=move", 1000);
     let steps = moves.iter().map(|record| record["path"].as_str().unwrap()[deep.len() + 1..].parse().unwrap());
     assert_eq!(steps.collect::<Vec<u32>>(), Vec::from_iter((0..140).rev()));
 }

@@ -3,8 +3,6 @@
 use std::fs::File;
 use std::time::{Duration, UNIX_EPOCH};
 
-use serde_json::Value;
-
 use super::Site;
 use crate::interfaces::s3::{S3, elements};
 use crate::tenant::Tenant;
@@ -47,15 +45,7 @@ fn printed(site: &Site<Tenant>, line: &str) -> String {
 
 /// The names on all pages of a REST listing.
 fn listed(site: &Site<Tenant>, query: &str) -> String {
-    let mut items = Vec::new();
-    let mut token = String::new();
-    loop {
-        let page = site.web.get(&format!("/api/v1/{query}&limit=2&page_token={token}")).expect(200).json();
-        items.extend(page["items"].as_array().unwrap().clone());
-        let Some(next) = page["next_page_token"].as_str() else { break };
-        token = next.to_owned();
-    }
-    names(items.iter().map(|item: &Value| item["path"].as_str().unwrap()))
+    names(site.web.all_items(query, 2).iter().map(|item| item["path"].as_str().unwrap()))
 }
 
 #[test]

@@ -8,13 +8,7 @@ const FILE: &str = "/team/docs/report.pdf";
 
 /// Returns `field` of every item in the listing `target`. Requests one version per page.
 fn column(team: &Team, target: &str, field: &str) -> Vec<Value> {
-    let (mut values, mut token) = (Vec::new(), json!(""));
-    while let Some(text) = token.as_str() {
-        let mut page = team.get(&format!("{target}&limit=1&page_token={text}"));
-        values.extend(page["items"].as_array().unwrap().iter().map(|item| item[field].clone()));
-        token = page["next_page_token"].take();
-    }
-    values
+    team.admin.all_items(target, 1).iter().map(|item| item[field].clone()).collect()
 }
 
 #[test]

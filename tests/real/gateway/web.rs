@@ -56,6 +56,19 @@ impl Web {
     pub(crate) fn get(&self, target: &str) -> Reply {
         Reply::read(self.begin("GET", target))
     }
+
+    /// The items of all pages of `/api/v1/{query}`, with at most `limit` items per page.
+    pub(crate) fn all_items(&self, query: &str, limit: usize) -> Vec<Value> {
+        let mut items = Vec::new();
+        let mut token = String::new();
+        loop {
+            let page = self.get(&format!("/api/v1/{query}&limit={limit}&page_token={token}")).expect(200).json();
+            assert!(page["items"].as_array().unwrap().len() <= limit, "{page}");
+            items.extend_from_slice(page["items"].as_array().unwrap());
+            let Some(next) = page["next_page_token"].as_str() else { return items };
+            token = next.bytes().map(|byte| format!("%{byte:02x}")).collect();
+        }
+    }
 }
 
 impl Reply {

@@ -3,7 +3,7 @@
 use std::os::unix::fs::FileExt;
 use std::process::Command;
 
-use dbfs_tests::{Isolation, Ran, digest_of, isolate, skip, until};
+use dbfs_tests::{Ran, digest_of, enter_namespaces, until};
 use serde_json::Value;
 
 use super::{LENGTH, Overlay};
@@ -186,10 +186,8 @@ fn fifth_cache_node_takes_about_a_fifth_of_the_chunks() {
 #[test]
 #[ignore = "soak"]
 fn cache_releases_its_space_for_stored_data() {
-    match isolate("mount", 3) {
-        Isolation::Inside => {}
-        Isolation::Passed => return,
-        Isolation::Unavailable => return skip("mounting a small file system needs root"),
+    if !enter_namespaces("mount", 3, "mounting a small file system needs root") {
+        return;
     }
     let script = "mkdir /run/small; mount -t tmpfs -o size=160M,mode=700 small /run/small";
     Ran::of(Command::new("sh").args(["-ec", script])).ok();

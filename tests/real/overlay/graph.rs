@@ -1,6 +1,6 @@
 //! The search for the nearest copy.
 
-use dbfs_tests::{Hosts, Isolation, isolate, skip, until};
+use dbfs_tests::{Hosts, enter_namespaces, until};
 
 use super::{LENGTH, Overlay};
 
@@ -14,10 +14,8 @@ fn link_in_line(overlay: &Overlay) {
 
 #[test]
 fn file_moves_to_a_reader_that_reaches_only_its_home_cluster() {
-    match isolate(Hosts::PROGRAMS, 5) {
-        Isolation::Inside => {}
-        Isolation::Passed => return,
-        Isolation::Unavailable => return skip("network namespaces need root and iproute2"),
+    if !enter_namespaces(Hosts::PROGRAMS, 5, "network namespaces need root and iproute2") {
+        return;
     }
     let mut overlay = Overlay::start(4, 1, &[]);
     let hosts = Hosts::of(&mut overlay.installation);

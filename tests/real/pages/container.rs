@@ -1,7 +1,7 @@
 //! Runs `docs/install/containers.md` under podman, with the image archive of a release (`container.sh`). `DBFS_STATIC`
 //! may name a static binary for the image.
 
-use dbfs_tests::{Isolation, isolate, skip};
+use dbfs_tests::enter_namespaces;
 
 use super::page::{Command, runnable_blocks};
 use super::{PageRunner, read, root};
@@ -64,13 +64,9 @@ struct Host(PageRunner);
 impl Host {
     /// `None` if the test is skipped, or has passed in its own namespaces.
     fn create(static_program: &str, servers: u32) -> Option<Self> {
-        match isolate(PROGRAMS, servers) {
-            Isolation::Inside => {}
-            Isolation::Passed => return None,
-            Isolation::Unavailable => {
-                skip(&format!("{PAGE} needs root, netavark and these programs: {PROGRAMS}"));
-                return None;
-            }
+        let reason = format!("{PAGE} needs root, netavark and these programs: {PROGRAMS}");
+        if !enter_namespaces(PROGRAMS, servers, &reason) {
+            return None;
         }
         // The published ports get other numbers than they have in the container.
         let replaced = [("127.0.0.1:70", "127.0.0.1:170".to_owned()), ("amd64", "*".to_owned())];

@@ -13,7 +13,7 @@ mod shell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use dbfs_tests::{Isolation, S3Server, Shape, Unavailable, isolate, own_ports, skip, skip_unavailable, until};
+use dbfs_tests::{S3Server, Shape, Unavailable, enter_namespaces, own_ports, skip, skip_unavailable, until};
 
 use page::{Block, Command, blocks, section, without_section};
 use shell::Shell;
@@ -142,10 +142,8 @@ fn user_examples_work() {
 fn quick_start_examples_work() {
     let mut text = read(QUICK_START);
     if crate::mount::kernel::can_mount() {
-        match isolate("cmp", Shape::FULL.processes()) {
-            Isolation::Inside => {}
-            Isolation::Passed => return,
-            Isolation::Unavailable => return skip("install iproute2, util-linux and diffutils"),
+        if !enter_namespaces("cmp", Shape::FULL.processes(), "install iproute2, util-linux and diffutils") {
+            return;
         }
     } else {
         text = without_section(&text, "Mount a bucket");

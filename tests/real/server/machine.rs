@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use dbfs_tests::{
-    Caller, Foreground, Isolation, Ran, digest_of, isolate, signal, skip, started_by, until, within, write_generated,
+    Caller, Foreground, Ran, digest_of, enter_namespaces, signal, started_by, until, within, write_generated,
 };
 use serde_json::Value;
 
@@ -15,15 +15,12 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(180);
 
 /// Creates the network. Returns whether this is the isolated process, in which the test continues.
 pub(super) fn enter_network(processes: u32) -> bool {
-    match isolate("ip nsenter iptables curl", processes) {
-        Isolation::Inside => {
-            shell("ip link add switch up type bridge");
-            return true;
-        }
-        Isolation::Passed => {}
-        Isolation::Unavailable => skip("machines need root, iproute2, iptables and curl"),
+    let is_inside =
+        enter_namespaces("ip nsenter iptables curl", processes, "machines need root, iproute2, iptables and curl");
+    if is_inside {
+        shell("ip link add switch up type bridge");
     }
-    false
+    is_inside
 }
 
 fn shell(script: &str) -> Ran {

@@ -9,7 +9,7 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use dbfs_tests::{Isolation, dbfs_binary, http_get, isolate, skip, until};
+use dbfs_tests::{dbfs_binary, enter_namespaces, http_get, until};
 use serde_json::{Value, json};
 
 use super::pods::{Pod, pods, text};
@@ -248,15 +248,10 @@ impl Drop for Podman {
 
 #[test]
 fn file_survives_the_loss_of_each_dev_pod() {
-    match isolate("podman runc kubectl iptables", 3) {
-        Isolation::Inside => {}
-        Isolation::Passed => return,
-        Isolation::Unavailable => {
-            return skip(
-                "no pod is started; as root, with podman, runc, netavark, iptables, catatonit and kubectl, run: \
-                 cargo test -p dbfs --bin dbfs podman",
-            );
-        }
+    let reason = "no pod is started; as root, with podman, runc, netavark, iptables, catatonit and kubectl, run: \
+                  cargo test -p dbfs --bin dbfs podman";
+    if !enter_namespaces("podman runc kubectl iptables", 3, reason) {
+        return;
     }
     let podman = Podman::start(kustomize("dev").expect("kubectl"));
     podman.wait_until_ready();

@@ -28,7 +28,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use dbfs_tests::{Foreground, Installation, Isolation, Ran, Shape, isolate, skip, started_by, until};
+use dbfs_tests::{Foreground, Installation, Ran, Shape, enter_namespaces, skip, started_by, until};
 
 use crate::settings::SMALL_CHUNKS;
 
@@ -47,12 +47,8 @@ pub(crate) fn is_isolated(programs: &str) -> bool {
     if !can_mount() {
         return false;
     }
-    match isolate(&format!("setpriv python3 {programs}"), Shape::ONE_CLUSTER.processes()) {
-        Isolation::Inside => return true,
-        Isolation::Passed => {}
-        Isolation::Unavailable => skip(&format!("install iproute2, util-linux, python3 and: {programs}")),
-    }
-    false
+    let reason = format!("install iproute2, util-linux, python3 and: {programs}");
+    enter_namespaces(&format!("setpriv python3 {programs}"), Shape::ONE_CLUSTER.processes(), &reason)
 }
 
 /// Starts an installation if the calling test [`is_isolated`].
