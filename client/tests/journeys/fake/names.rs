@@ -25,8 +25,6 @@ use super::world::{State, Upload, World, idempotency_key, not_found};
 type Answer<T> = Result<Response<T>, Status>;
 
 const TOKEN: &str = "Bearer sesame";
-/// The level of the previous release.
-const FEATURE_LEVEL: u32 = 21;
 
 pub(crate) struct Supernode {
     pub(crate) world: Arc<World>,
@@ -125,7 +123,7 @@ impl Names for Supernode {
                 dedupe_window_millis: 1 << 30,
                 inline_file_bytes_max: state.inline_file_bytes_max,
                 takes_batches: true,
-                feature_level: FEATURE_LEVEL,
+                feature_level: state.feature_level,
             })
         };
         self.world.answer("hello", hello).await

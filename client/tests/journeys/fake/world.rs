@@ -31,6 +31,7 @@ pub(crate) struct World {
 pub(crate) struct State {
     /// The protocol version that the supernodes speak.
     pub(crate) protocol_version: u32,
+    pub(crate) feature_level: u32,
     pub(crate) supernodes: Vec<String>,
     pub(crate) names_leader: usize,
     /// The number of upcoming supernode replies that will contain outdated control addresses of the cluster.
@@ -109,6 +110,7 @@ impl Default for State {
     fn default() -> Self {
         Self {
             protocol_version: proto::PROTOCOL_VERSION,
+            feature_level: proto::release::PREVIOUS_NAMES_LEVEL,
             supernodes: Vec::new(),
             names_leader: 0,
             old_addresses: 0,
