@@ -51,6 +51,7 @@ use crate::context::Context;
 use crate::context::call::{Call, serve};
 use crate::context::retries::{self, Keyed};
 use crate::context::row::{PublicRead, Row};
+use crate::model::buckets::catalog;
 use crate::model::levels;
 use crate::objects::apply::remembers_imports;
 
@@ -393,7 +394,9 @@ calls! { Buckets in buckets {
     list_bucket_configs(ListBucketConfigsRequest) = buckets::api::list::handle in clients,
         audit "bucket.list", public_read No, secrets [];
     configure_bucket(ConfigureBucketRequest) = buckets::api::configure::handle in changes,
-        audit "bucket.set", public_read No, secrets [], retry replayed unless dry_run;
+        audit "bucket.set", public_read No, secrets [], retry replayed unless dry_run,
+        needs LATEST for "these settings of a bucket"
+            if |request| catalog::level_of(request.config.as_ref()) > levels::PREVIOUS_LEVEL;
     list_snapshots(ListSnapshotsRequest) = snapshots::api::list in clients,
         audit "snapshot.list", public_read No, secrets [];
     change_snapshot(ChangeSnapshotRequest) = snapshots::api::change in changes,

@@ -1,6 +1,6 @@
 //! Creates or changes a bucket with any part of its configuration.
 
-use consensus::{FeatureLevel, SpaceUse};
+use consensus::SpaceUse;
 use proto::buckets::v1::{BucketConfig, ConfigureBucketReply};
 use proto::names_log::v1 as log;
 
@@ -8,8 +8,8 @@ use crate::buckets::audit;
 use crate::model::access::review_shares::Cause;
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::audit_record::{add_caller, bucket_event, store};
-use crate::model::buckets::config;
 use crate::model::buckets::validate::validate;
+use crate::model::buckets::{catalog, config};
 use crate::model::command::{ApplyResult, Audit, DONE, Declaration, Effects, LogCommand, RpcReply, encode, largest};
 use crate::model::error::ApplyError;
 use crate::model::fields::caller;
@@ -19,7 +19,7 @@ impl LogCommand for log::ConfigureBucket {
     fn declare(&self) -> Declaration<'_> {
         let link_review = Some(Cause { wall_millis: self.wall_millis, by_key: false });
         Declaration {
-            level: FeatureLevel::FIRST,
+            level: catalog::level_of(self.config.as_ref()),
             space: if self.create { SpaceUse::Adds } else { SpaceUse::Frees },
             // `model/buckets/update.rs` checks the numbers in the configuration.
             largest_number: largest(self.caller, [self.wall_millis]),

@@ -7,10 +7,9 @@ use rusqlite::Connection;
 
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::model::access::{public, rules, user};
+use crate::model::access::{rules, user};
 use crate::model::buckets::bucket::{self, Bucket};
-use crate::model::buckets::{restrictions, settings, tier_table, usage};
-use crate::model::clusters::policy;
+use crate::model::buckets::{catalog, usage};
 use crate::model::error::ApplyError;
 use crate::model::snapshots::visible;
 
@@ -55,38 +54,8 @@ pub(crate) fn read(tables: &Connection, caller: Caller, bucket: &Bucket) -> Resu
             snapshot_bytes: it.snapshots,
         }),
     });
-    let restrictions = restrictions::of(tables, bucket.id)?;
-    let policy = policy::of(tables, bucket.id)?;
-    let tier = tier_table::named_policy(tables, bucket.id)?;
-    let settings = settings::of_bucket(tables, bucket.id)?;
-    let limits = settings.history_limits.unwrap_or_default();
-    let config = wire::BucketConfig {
-        public: Some(settings.public_access_block != Some(public::FULL_BLOCK)),
-        snapshots: Some(settings.snapshots.unwrap_or_default()),
-        erasure: Some(settings.erasure.and_then(|policy| policy.code).unwrap_or_default()),
-        erasure_after_millis: settings.erasure.map(|policy| policy.after_millis),
-        accept_lower_tolerance: Some(settings.accept_lower_tolerance),
-        changes: Some(settings.records_changes),
-        owner: Some(owner.name),
-        quota_bytes: usage.map(|_| details.quota_bytes.into()),
-        audit_reads: Some(details.audit_reads),
-        max_file_bytes: Some(restrictions.max_file_bytes.into()),
-        allowed_extensions: Some(wire::Extensions { extensions: restrictions.allowed_extensions }),
-        copies: Some(bucket.copies),
-        clusters: Some(policy.clusters),
-        cluster_sync: Some(policy.sync),
-        tier_moves: tier.as_ref().map(|tier| tier.moves),
-        tier_after_millis: tier.as_ref().filter(|tier| tier.moves).map(|tier| tier.after_millis),
-        tier: Some(tier.map(|tier| tier.tier).unwrap_or_default()),
-        versioning: Some(settings.versioning),
-        keep_versions: Some(limits.versions_max.map(u64::from).into()),
-        keep_versions_millis: Some(limits.age_millis_max.into()),
-        object_lock: Some(settings.object_lock.is_some()),
-        trash_millis: settings.trash_millis,
-        trash_strict: Some(!settings.purges_trash),
-        links: Some(!settings.forbids_links),
-        link_millis_max: Some(settings.link_millis_max.into()),
-    };
+    let mut config = catalog::report(tables, bucket, owner.name, details)?;
+    config.quota_bytes = config.quota_bytes.filter(|_| usage.is_some());
     let snapshot_count = visible::visible(tables, caller, bucket)?.len() as u32;
     Ok(wire::Bucket { name: bucket.name.clone(), config: Some(config), usage, snapshot_count })
 }

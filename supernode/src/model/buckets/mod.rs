@@ -1,10 +1,11 @@
 //! Buckets with their settings and usage, and the key-value stores and tiers that belong to them.
 //!
-//! A configuration spans six tables, because each feature level added one. `config.rs` reads all of it,
-//! `validate.rs` checks a change to any part of it, and `update.rs` writes that. A new setting goes into the protobuf
-//! columns of `settings.rs`.
+//! A configuration spans six tables, because each feature level added one. `catalog.rs` declares every setting,
+//! `config.rs` reads them for a caller, `validate.rs` checks a change, and `update.rs` writes it. A new setting is
+//! stored in the protobuf columns of `settings.rs`.
 
 pub(crate) mod bucket;
+pub(crate) mod catalog;
 pub(crate) mod config;
 pub(crate) mod create_delete;
 pub(crate) mod dropped_store;

@@ -12,7 +12,7 @@ use prost::Message;
 use proto::buckets::v1::BucketConfig;
 use proto::erasure::{Code, v1 as erasure};
 use proto::error::ErrorCode;
-use proto::objects::v1::{BucketSettings, SnapshotSchedule, VersioningState};
+use proto::objects::v1::{BucketSettings, VersioningState};
 use proto::{COPIES_DEFAULT, COPIES_MAX};
 use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
@@ -20,7 +20,7 @@ use rusqlite::Connection;
 use crate::core::next_step::ClusterPolicy;
 use crate::core::refusal::Refusal;
 use crate::model::access::revoke_keys::BucketKeys;
-use crate::model::access::{public, user};
+use crate::model::access::user;
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::create_delete::{self, charge, check_bucket_count};
@@ -203,32 +203,6 @@ impl Update {
             // An administrator accepts one conversion, and not those to later codes.
             settings.accept_lower_tolerance =
                 config.accept_lower_tolerance.unwrap_or(settings.accept_lower_tolerance && keeps_code);
-        })
-    }
-
-    pub(crate) fn set_trash_and_sharing(
-        &mut self,
-        tables: &Connection,
-        config: &BucketConfig,
-    ) -> Result<(), ApplyError> {
-        if config.trash_millis > Some(SPAN_MILLIS_MAX) {
-            return Err(invalid("the trash period must be at most 100 years"));
-        }
-        let link_millis_max = config.link_millis_max.map(|limit| limit.max);
-        if link_millis_max.flatten().is_some_and(|millis| !(1..=SPAN_MILLIS_MAX).contains(&millis)) {
-            return Err(invalid("the maximum age of links must be above 0 and at most 100 years"));
-        }
-        config.snapshots.map(SnapshotSchedule::check).transpose().map_err(invalid)?;
-        self.edit_settings(tables, |it| {
-            let new = &mut it.settings.0;
-            new.snapshots = config.snapshots.or(new.snapshots).filter(|schedule| schedule.periods().next().is_some());
-            new.trash_millis = config.trash_millis.or(new.trash_millis);
-            new.purges_trash = config.trash_strict.map_or(new.purges_trash, |strict| !strict);
-            new.forbids_links = config.links.map_or(new.forbids_links, |allowed| !allowed);
-            new.link_millis_max = link_millis_max.unwrap_or(new.link_millis_max);
-            if let Some(is_allowed) = config.public {
-                new.public_access_block = (!is_allowed).then_some(public::FULL_BLOCK);
-            }
         })
     }
 

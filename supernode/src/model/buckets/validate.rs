@@ -1,9 +1,6 @@
 //! Checks any part of a bucket's configuration, for a new or an existing bucket.
 //!
 //! Invariant: all permissions are checked before any value, and all values before the first write.
-//!
-//! Most settings need an administrator. For example, quotas count logical bytes, so extra copies use space that nobody
-//! is charged for, and a single copy gives up the durability guarantee (P1).
 
 use proto::account::check_name_of;
 use proto::buckets::v1::BucketConfig;
@@ -17,6 +14,7 @@ use crate::core::refusal::Refusal;
 use crate::model::access::by_key::{authorize_manage, bucket_path};
 use crate::model::access::{rules, user};
 use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::catalog::{self, Setter, needs_any};
 use crate::model::buckets::config;
 use crate::model::buckets::create_delete::{check_new, find};
 use crate::model::buckets::update::{Update, invalid};
@@ -48,36 +46,19 @@ pub(crate) fn validate(
     if config.erasure.is_some() || config.erasure_after_millis.is_some() || config.accept_lower_tolerance.is_some() {
         update.set_erasure(at.tables, config)?;
     }
-    if *config != admin_settings(config) {
+    if has_managed_settings(config) {
         set_history(at.tables, &mut update, config)?;
     }
-    let sets_trash = config.trash_millis.is_some() || config.trash_strict.is_some();
-    let sets_sharing = config.links.is_some() || config.link_millis_max.is_some() || config.public.is_some();
-    if sets_trash || sets_sharing || config.snapshots.is_some() {
-        update.set_trash_and_sharing(at.tables, config)?;
-    }
-    if let Some(on) = config.changes {
-        update.edit_settings(at.tables, |it| it.settings.0.records_changes = on)?;
+    let old = update.current_settings(at.tables)?;
+    let new = catalog::store(config, old)?;
+    if new != old {
+        update.edit_settings(at.tables, |it| it.settings.0 = new)?;
     }
     Ok(update)
 }
 
-/// Removes the settings that need only the right `manage`. A new setting needs an administrator unless it is listed.
-fn admin_settings(config: &BucketConfig) -> BucketConfig {
-    BucketConfig {
-        versioning: None,
-        keep_versions: None,
-        keep_versions_millis: None,
-        object_lock: None,
-        trash_millis: None,
-        trash_strict: None,
-        links: None,
-        link_millis_max: None,
-        public: None,
-        snapshots: None,
-        changes: None,
-        ..config.clone()
-    }
+fn has_managed_settings(config: &BucketConfig) -> bool {
+    needs_any(config, &[Setter::Manager, Setter::StrictManager])
 }
 
 fn authorize_new(
@@ -87,7 +68,7 @@ fn authorize_new(
     config: &BucketConfig,
 ) -> Result<Update, ApplyError> {
     let owner = user::account(at.tables, caller, config.owner())?;
-    if (BucketConfig { owner: None, quota_bytes: None, ..admin_settings(config) }) != BucketConfig::default() {
+    if needs_any(config, &[Setter::Admin]) {
         check(caller, Action::Administer("choose these settings of a bucket"))?;
     }
     check_name_of("bucket", name).map_err(|message| Refusal::invalid(ErrorCode::BucketName, message))?;
@@ -96,16 +77,14 @@ fn authorize_new(
 }
 
 fn authorize(at: ApplyContext<'_>, caller: Caller, name: &str, config: &BucketConfig) -> Result<Update, ApplyError> {
-    let empty = BucketConfig::default();
-    if admin_settings(config) != empty || *config == empty {
+    if needs_any(config, &[Setter::Admin, Setter::Creator]) || *config == BucketConfig::default() {
         check(caller, Action::Administer("change buckets"))?;
         return Ok(Update::of(find(at.tables, caller, name)?.0));
     }
     if !config::is_visible(at.tables, caller, name)? {
         return Err(Refusal::no_bucket(name).mark_denied(&format!("/{name}")).into());
     }
-    if config.trash_millis.is_some() || config.trash_strict.is_some() || config.snapshots.is_some() {
-        // The trash and snapshots protect against programs, so a key with the default rights cannot weaken them.
+    if needs_any(config, &[Setter::StrictManager]) {
         rules::authorize(at.tables, caller, &bucket_path(name)?, Rights::MANAGE)?;
     }
     Ok(Update::of(authorize_manage(at.tables, caller, name)?.bucket))
@@ -130,7 +109,7 @@ fn set_history(tables: &Connection, update: &mut Update, config: &mut BucketConf
     if config.keep_versions.is_some() || config.keep_versions_millis.is_some() {
         new.history_limits = Some(complete_limits(&old, config)?);
     }
-    if *config == admin_settings(config) {
+    if !has_managed_settings(config) {
         return Ok(());
     }
     update.edit_settings(tables, |it| it.settings.0 = new)
