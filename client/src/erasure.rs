@@ -31,6 +31,11 @@ impl Erasure {
         }
     }
 
+    /// The value in a [`BucketConfig`](crate::buckets::BucketConfig).
+    pub fn to_wire(self) -> wire::Code {
+        self.code().map(Into::into).unwrap_or_default()
+    }
+
     /// `None` for a code that this build does not support.
     pub(crate) fn from_wire(code: wire::Code) -> Option<Self> {
         if code == wire::Code::default() { Some(Self::Off) } else { code.try_into().ok().map(Self::On) }

@@ -51,22 +51,17 @@ impl FromStr for TierMode {
 }
 
 /// How a DBFS bucket uses a tier.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
+#[schema(as = BucketTier)]
 #[non_exhaustive]
 pub struct TierPolicy {
     /// The tier's name.
     pub name: String,
-    /// Whether the replicas are kept.
+    /// Whether the replicas are kept (`mirror`) or dropped (`move`).
+    #[schema(value_type = String)]
     pub mode: TierMode,
     /// The age of a file at which its replicas are dropped; 0 in mirror mode.
     pub after_millis: u64,
-}
-
-impl From<wire::Policy> for TierPolicy {
-    fn from(wire: wire::Policy) -> Self {
-        let mode = if wire.moves { TierMode::Move } else { TierMode::Mirror };
-        Self { name: wire.tier, mode, after_millis: wire.after_millis }
-    }
 }
 
 /// The status of a tier. The figures are summed over the clusters that report to the supernodes.

@@ -16,7 +16,7 @@ use futures::future::BoxFuture;
 use proto::error::ErrorCode;
 use proto::objects::v1::{self as wire, change::Action};
 use proto::objects::{PAGE_ITEMS_MAX, key_of_path};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::copy::{Copied, CopyOptions, bucket_of};
@@ -88,8 +88,9 @@ impl FileVersion {
     }
 }
 
-/// Whether a bucket keeps version history.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+/// Whether a bucket keeps version history. `off`: replaced and deleted files go to the trash. `on`: they go to the
+/// history. `suspended`: the history is kept, but files written from now on are not added to it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Versioning {
@@ -102,18 +103,38 @@ pub enum Versioning {
     Suspended,
 }
 
-/// The history settings of a bucket. An earlier version moves to the trash once it exceeds either limit.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+impl Versioning {
+    /// The inverse of [`Versioning::to_wire`]. An unknown state is `Off`.
+    pub fn from_wire(state: i32) -> Self {
+        wire::VersioningState::try_from(state).unwrap_or_default().into()
+    }
+
+    /// The value in a [`BucketConfig`](crate::buckets::BucketConfig).
+    pub const fn to_wire(self) -> i32 {
+        match self {
+            Self::Off => wire::VersioningState::Off as i32,
+            Self::On => wire::VersioningState::Enabled as i32,
+            Self::Suspended => wire::VersioningState::Suspended as i32,
+        }
+    }
+}
+
+/// The history settings of a bucket. An earlier version is deleted once it exceeds either limit: it moves to the trash,
+/// unless that is off.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, ToSchema)]
+#[schema(as = History)]
 #[non_exhaustive]
 pub struct HistorySettings {
     /// Whether the bucket keeps history.
     pub versioning: Versioning,
-    /// How many earlier versions of each file are kept; `None` for all.
+    /// How many earlier versions of each file are kept; null for all.
+    #[schema(required)]
     pub keep_versions: Option<u32>,
-    /// How long a version is kept after it was replaced or deleted; `None` for no limit.
+    /// How long a version is kept after it was replaced or deleted; null for no limit.
     #[serde(rename = "keep_versions_for_millis", serialize_with = "json::millis")]
+    #[schema(value_type = Option<u64>, required)]
     pub keep_versions_for: Option<Duration>,
-    /// Whether versions can be locked.
+    /// Whether versions can be locked. Versioning then stays on.
     pub object_lock: bool,
 }
 

@@ -10,6 +10,13 @@ impl From<Option<u64>> for v1::Limit {
     }
 }
 
+impl v1::BucketConfig {
+    /// Whether no setting is present.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
 /// The older form of a bucket, which lacks the history settings.
 impl From<v1::Bucket> for names::Bucket {
     fn from(v1::Bucket { name, config, usage, .. }: v1::Bucket) -> Self {

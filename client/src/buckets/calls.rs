@@ -2,19 +2,27 @@
 
 use futures::future::BoxFuture;
 use prost::Message;
-use proto::buckets::v1 as wire;
+use proto::buckets::v1::{self as wire, BucketConfig};
 
-use super::config::{BucketConfig, ConfigureMode};
 use super::details::BucketDetails;
 use crate::error::Error;
 use crate::handles::Buckets;
+
+/// Whether a [`BucketConfig`] is meant for a new or an existing bucket.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ConfigureMode {
+    /// The bucket must not exist.
+    Create,
+    /// The bucket must exist.
+    Change,
+}
 
 impl<'a> Buckets<'a> {
     /// Lists all buckets if the caller is an admin, and otherwise those in which the caller has a right.
     ///
     /// # Errors
     /// `Denied` without a valid token.
-    pub async fn list_details(self) -> Result<Vec<BucketDetails>, Error> {
+    pub async fn list(self) -> Result<Vec<BucketDetails>, Error> {
         self.query_buckets(None).await
     }
 
@@ -27,6 +35,9 @@ impl<'a> Buckets<'a> {
     }
 
     /// Creates or changes a bucket. Either all settings of `config` are applied, or none.
+    ///
+    /// The settings of the history, the trash, links, public access, snapshots and the change feed need the right
+    /// `manage`. All others need an administrator, except that any user may choose the quota of their new bucket.
     ///
     /// # Errors
     /// `Denied`; `NotFound` for the bucket, the owner or the tier; `Invalid` for a bad name or value; `Conflict` if the
@@ -90,11 +101,10 @@ impl<'a> Buckets<'a> {
         mode: ConfigureMode,
         dry_run: bool,
     ) -> BoxFuture<'a, Result<Option<BucketDetails>, Error>> {
-        let encoded = wire::BucketConfig::from(config.clone());
         let request = wire::ConfigureBucketRequest {
             name: name.to_owned(),
-            config_bytes: encoded.encoded_len() as u64,
-            config: Some(encoded),
+            config_bytes: config.encoded_len() as u64,
+            config: Some(config.clone()),
             create: mode == ConfigureMode::Create,
             dry_run,
         };

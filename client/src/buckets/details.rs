@@ -1,85 +1,192 @@
-//! A bucket as the supernodes report it.
+//! A bucket as the supernodes report it. Its JSON form is the reply of `--json` and of the REST API.
+//!
+//! Invariant: a setting of [`BucketConfig`] that no row of the table reports does not compile.
 
 use std::time::Duration;
 
 use common::units::ByteCount;
-use proto::buckets::v1 as wire;
-use proto::names::v1 as names;
+use proto::buckets::v1::{self as wire, BucketConfig, Limit};
+use proto::objects::v1::VersioningState;
 use serde::Serialize;
+use utoipa::ToSchema;
 
-use super::config::BucketConfig;
 use crate::erasure::Erasure;
 use crate::json;
-use crate::names::Bucket;
-use crate::replication::ClusterPolicy;
+use crate::replication::ClusterAck;
 use crate::snapshots::SnapshotSchedule;
 use crate::tier::{TierMode, TierPolicy};
-use crate::versions::HistorySettings;
+use crate::versions::{HistorySettings, Versioning};
 
-/// A bucket with all its settings and its usage.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
-pub struct BucketDetails {
-    /// The name, the replication factor, and the owner with their quota and usage.
-    #[serde(flatten)]
-    pub bucket: Bucket,
-    /// The bucket's quota; `None` if only the owner's quota applies.
+/// A row is a field, its value unless that is the setting of the same name, and after `from` the settings that it uses.
+macro_rules! details {
+    (
+        |$bucket:ident, $usage:ident|
+        $($(#[$attribute:meta])* $field:ident: $type:ty $(= $value:expr)? $(, from $($setting:ident)+)?;)+
+    ) => {
+        /// A top-level directory with an owner, its settings and its usage. A limit of null means unlimited.
+        #[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
+        #[schema(as = Bucket)]
+        #[non_exhaustive]
+        pub struct BucketDetails {
+            $($(#[$attribute])* pub $field: $type,)+
+            /// The settings that would give another bucket the same configuration. The quota is absent if it is hidden.
+            #[serde(skip)]
+            pub config: BucketConfig,
+        }
+
+        impl From<wire::Bucket> for BucketDetails {
+            fn from($bucket: wire::Bucket) -> Self {
+                let config = $bucket.config.unwrap_or_default();
+                let $usage = $bucket.usage.unwrap_or_default();
+                let BucketConfig { $($($($setting,)+)?)+ } = config.clone();
+                Self { $($field $(: $value)?,)+ config }
+            }
+        }
+
+        fn differing(wanted: BucketConfig, current: &BucketConfig) -> BucketConfig {
+            BucketConfig { $($($($setting: wanted.$setting.filter(|it| Some(it) != current.$setting.as_ref()),)+)?)+ }
+        }
+    };
+}
+
+details! {
+    |bucket, usage|
+    /// The first component of every path in the bucket.
+    name: String = bucket.name;
+    /// The user against whose quota the bucket's content counts.
+    owner: String = owner.unwrap_or_default(), from owner;
+    /// The replication factor for new uploads.
+    copies: u32 = copies.unwrap_or_default(), from copies;
+    /// The owner's quota. Quotas count file sizes, regardless of the number of copies.
+    #[serde(rename = "quota_bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = Option<u64>, required)]
+    owner_quota: Option<ByteCount> = usage.owner_quota_bytes.map(ByteCount::new);
+    /// The bytes in all buckets of the owner.
+    #[serde(rename = "used_bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = u64)]
+    owner_used: ByteCount = ByteCount::new(usage.owner_used_bytes);
+    /// The bucket's own quota.
     #[serde(rename = "bucket_quota_bytes", serialize_with = "json::bytes")]
-    pub quota: Option<ByteCount>,
-    /// The space that the bucket uses, including its trash.
+    #[schema(value_type = Option<u64>, required)]
+    quota: Option<ByteCount> = max(quota_bytes).map(ByteCount::new), from quota_bytes;
+    /// The bytes in this bucket, including its trash, history and snapshots.
     #[serde(rename = "bucket_used_bytes", serialize_with = "json::bytes")]
-    pub used: ByteCount,
+    #[schema(value_type = u64)]
+    used: ByteCount = ByteCount::new(usage.used_bytes);
     /// Whether downloads are recorded in the audit log.
-    pub audit_reads: bool,
-    /// Whether the caller uses the bucket through a grant or an access key. If so, all quotas are `None` and all usage
-    /// is 0.
-    pub usage_hidden: bool,
-    /// How the bucket's files are spread over clusters.
-    #[serde(flatten)]
-    pub cluster_policy: ClusterPolicy,
+    audit_reads: bool = audit_reads.unwrap_or_default(), from audit_reads;
+    /// Whether the caller uses the bucket through a grant or an access key. If so, quotas are null and usage is 0.
+    usage_hidden: bool = bucket.usage.is_none();
+    /// The number of clusters that store each file.
+    clusters: u32 = clusters.unwrap_or(1), from clusters;
+    /// When uploads are acknowledged: `sync` or `async`.
+    #[schema(value_type = String)]
+    cluster_ack: ClusterAck = if cluster_sync == Some(true) { ClusterAck::Sync } else { ClusterAck::Async },
+        from cluster_sync;
     /// The size limit for new files.
-    pub max_file_bytes: Option<u64>,
+    #[schema(required)]
+    max_file_bytes: Option<u64> = max(max_file_bytes), from max_file_bytes;
     /// The extensions that new files may have, in lower case and without the leading dot. Empty allows every name.
-    pub allowed_extensions: Vec<String>,
-    /// `None` if the bucket uses no S3 tier.
-    pub tier: Option<TierPolicy>,
-    /// `None` for a code that this build does not support.
+    allowed_extensions: Vec<String> = allowed_extensions.unwrap_or_default().extensions, from allowed_extensions;
+    /// The S3 tier in use, or null.
+    #[schema(required)]
+    tier: Option<TierPolicy> = tier_policy(tier, tier_moves, tier_after_millis),
+        from tier tier_moves tier_after_millis;
+    /// The erasure code, such as `4+2`, or `off`. Null for a code that this build does not support.
     #[serde(serialize_with = "json::optional_text")]
-    pub erasure: Option<Erasure>,
-    /// The age of a file at which it is coded; `None` without a code.
+    #[schema(value_type = Option<String>, required)]
+    erasure: Option<Erasure> = erasure.and_then(Erasure::from_wire), from erasure;
+    /// The age of a file at which it is coded. Null without a code.
     #[serde(rename = "erasure_after_millis", serialize_with = "json::millis")]
-    pub erasure_after: Option<Duration>,
+    #[schema(value_type = Option<u64>, required)]
+    erasure_after: Option<Duration> = erasure_after_millis.map(Duration::from_millis), from erasure_after_millis;
     /// Whether files are converted even if fewer nodes, hosts or zones may then fail.
-    pub accept_lower_tolerance: Option<bool>,
-    /// Versioning, its limits and object lock.
-    #[serde(flatten)]
-    pub history: HistorySettings,
-    /// How long deleted and replaced files stay in the trash. Zero: the trash is off. `None`: the supernodes' default.
+    #[schema(required)]
+    accept_lower_tolerance: Option<bool>, from accept_lower_tolerance;
+    /// Whether the bucket keeps history.
+    versioning: Versioning = versioning.map(Versioning::from_wire).unwrap_or_default(), from versioning;
+    /// How many earlier versions of each file are kept.
+    #[schema(required)]
+    keep_versions: Option<u32> = max(keep_versions).and_then(|count| count.try_into().ok()), from keep_versions;
+    /// How long a version is kept after it was replaced or deleted.
+    #[serde(rename = "keep_versions_for_millis", serialize_with = "json::millis")]
+    #[schema(value_type = Option<u64>, required)]
+    keep_versions_for: Option<Duration> = max_age(keep_versions_millis), from keep_versions_millis;
+    /// Whether versions can be locked.
+    object_lock: bool = object_lock.unwrap_or_default(), from object_lock;
+    /// How long deleted and replaced files stay in the trash. 0: the trash is off. Null: the supernodes' default.
     #[serde(rename = "trash_millis", serialize_with = "json::millis")]
-    pub trash: Option<Duration>,
+    #[schema(value_type = Option<u64>, required)]
+    trash: Option<Duration> = trash_millis.map(Duration::from_millis), from trash_millis;
     /// Whether a write that would exceed a quota is refused, instead of purging the oldest trash.
-    pub trash_strict: Option<bool>,
+    #[schema(required)]
+    trash_strict: Option<bool>, from trash_strict;
     /// Whether share links can be created and used.
-    pub links: Option<bool>,
-    /// The longest lifetime of a share link; `None` if unlimited.
+    #[schema(required)]
+    links: Option<bool>, from links;
+    /// The longest lifetime of a share link.
     #[serde(rename = "link_max_age_millis", serialize_with = "json::millis")]
-    pub link_max_age: Option<Duration>,
-    /// Whether grants to everyone are allowed.
-    pub public: Option<bool>,
-    /// The schedule of snapshots.
+    #[schema(value_type = Option<u64>, required)]
+    link_max_age: Option<Duration> = max_age(link_millis_max), from link_millis_max;
+    /// Whether grants to everyone are allowed. Only such a grant makes files public.
+    #[schema(required)]
+    public: Option<bool>, from public;
+    /// The schedule of snapshots, or `off`.
     #[serde(serialize_with = "json::optional_text")]
-    pub snapshots: Option<SnapshotSchedule>,
+    #[schema(value_type = Option<String>, required)]
+    snapshots: Option<SnapshotSchedule>, from snapshots;
     /// The number of snapshots; 0 unless the caller may list the whole bucket.
-    pub snapshot_count: u32,
+    snapshot_count: u32 = bucket.snapshot_count;
     /// Whether the bucket records a change feed.
-    pub changes: Option<bool>,
-    /// The parts of `used`. `None` if the usage is hidden.
+    #[schema(required)]
+    changes: Option<bool>, from changes;
+    /// The parts of the bytes in this bucket. Null if the usage is hidden.
     #[serde(rename = "bucket_usage")]
-    pub usage: Option<UsageBreakdown>,
+    #[schema(required)]
+    usage: Option<UsageBreakdown> = usage.breakdown.map(UsageBreakdown::from);
+}
+
+fn max(limit: Option<Limit>) -> Option<u64> {
+    limit?.max
+}
+
+fn max_age(limit: Option<Limit>) -> Option<Duration> {
+    max(limit).map(Duration::from_millis)
+}
+
+fn tier_policy(name: Option<String>, moves: Option<bool>, after_millis: Option<u64>) -> Option<TierPolicy> {
+    let name = name.filter(|name| !name.is_empty())?;
+    let mode = if moves == Some(true) { TierMode::Move } else { TierMode::Mirror };
+    Some(TierPolicy { name, mode, after_millis: after_millis.unwrap_or_default() })
+}
+
+impl BucketDetails {
+    /// Versioning, its limits and object lock.
+    pub const fn history(&self) -> HistorySettings {
+        let Self { versioning, keep_versions, keep_versions_for, object_lock, .. } = *self;
+        HistorySettings { versioning, keep_versions, keep_versions_for, object_lock }
+    }
+}
+
+/// The settings of `wanted` that would change a bucket whose configuration is `current`.
+pub fn difference(wanted: &BucketConfig, current: &BucketConfig) -> BucketConfig {
+    let mut changes = differing(wanted.clone(), current);
+    // Object lock turns versioning on, so a request for another state contradicts it even if that state is current.
+    if wanted.object_lock() && wanted.versioning() != VersioningState::Enabled {
+        changes.versioning = wanted.versioning;
+    } else if wanted.versioning() == VersioningState::Off && current.versioning() == VersioningState::Suspended {
+        changes.versioning = None;
+    }
+    // A new code resets the acceptance.
+    if changes.erasure.is_some() && current.accept_lower_tolerance() {
+        changes.accept_lower_tolerance = wanted.accept_lower_tolerance;
+    }
+    changes
 }
 
 /// The bytes that count against a quota, by kind.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, ToSchema)]
+#[schema(as = BucketUsage)]
 #[non_exhaustive]
 pub struct UsageBreakdown {
     /// Current versions.
@@ -110,98 +217,5 @@ impl From<wire::UsageBreakdown> for UsageBreakdown {
     fn from(wire: wire::UsageBreakdown) -> Self {
         let wire::UsageBreakdown { file_bytes, history_bytes, trash_bytes, part_bytes, snapshot_bytes } = wire;
         Self { file_bytes, history_bytes, trash_bytes, part_bytes, snapshot_bytes }
-    }
-}
-
-impl BucketDetails {
-    /// The settings that would give another bucket the same configuration. The quota is absent if it is hidden.
-    pub fn config(&self) -> BucketConfig {
-        let tier = self.tier.as_ref();
-        let moving = tier.filter(|tier| tier.mode == TierMode::Move);
-        BucketConfig {
-            owner: Some(self.bucket.owner.clone()),
-            quota: (!self.usage_hidden).then_some(self.quota),
-            audit_reads: Some(self.audit_reads),
-            max_file_bytes: Some(self.max_file_bytes),
-            allowed_extensions: Some(self.allowed_extensions.clone()),
-            copies: Some(self.bucket.copies),
-            clusters: Some(self.cluster_policy.clusters),
-            cluster_ack: Some(self.cluster_policy.cluster_ack),
-            tier: Some(tier.map(|tier| tier.name.clone())),
-            tier_mode: tier.map(|tier| tier.mode),
-            tier_after: moving.map(|tier| Duration::from_millis(tier.after_millis)),
-            versioning: Some(self.history.versioning),
-            keep_versions: Some(self.history.keep_versions),
-            keep_versions_for: Some(self.history.keep_versions_for),
-            object_lock: Some(self.history.object_lock),
-            trash: self.trash,
-            trash_strict: self.trash_strict,
-            links: self.links,
-            link_max_age: self.links.map(|_| self.link_max_age),
-            public: self.public,
-            snapshots: self.snapshots,
-            changes: self.changes,
-            erasure: self.erasure,
-            erasure_after: self.erasure_after,
-            accept_lower_tolerance: self.accept_lower_tolerance,
-        }
-    }
-}
-
-impl From<wire::Bucket> for BucketDetails {
-    fn from(wire: wire::Bucket) -> Self {
-        let history = wire.config.as_ref().map(|config| HistorySettings {
-            versioning: config.versioning().into(),
-            keep_versions: config.keep_versions.and_then(|limit| limit.max?.try_into().ok()),
-            keep_versions_for: config.keep_versions_millis.and_then(|limit| limit.max).map(Duration::from_millis),
-            object_lock: config.object_lock(),
-        });
-        let config = wire.config.as_ref();
-        Self {
-            history: history.unwrap_or_default(),
-            trash: config.and_then(|config| config.trash_millis).map(Duration::from_millis),
-            trash_strict: config.and_then(|config| config.trash_strict),
-            links: config.and_then(|config| config.links),
-            link_max_age: config.and_then(|config| config.link_millis_max?.max).map(Duration::from_millis),
-            public: config.and_then(|config| config.public),
-            snapshots: config.and_then(|config| config.snapshots),
-            snapshot_count: wire.snapshot_count,
-            changes: config.and_then(|config| config.changes),
-            erasure: config.and_then(|config| config.erasure).and_then(Erasure::from_wire),
-            erasure_after: config.and_then(|config| config.erasure_after_millis).map(Duration::from_millis),
-            accept_lower_tolerance: config.and_then(|config| config.accept_lower_tolerance),
-            usage: wire.usage.and_then(|usage| usage.breakdown).map(UsageBreakdown::from),
-            ..names::Bucket::from(wire).into()
-        }
-    }
-}
-
-/// The history settings get their defaults, because this message lacks them.
-impl From<names::Bucket> for BucketDetails {
-    fn from(wire: names::Bucket) -> Self {
-        Self {
-            quota: wire.bucket_quota_bytes.map(ByteCount::new),
-            used: ByteCount::new(wire.bucket_used_bytes),
-            audit_reads: wire.audit_reads,
-            usage_hidden: wire.usage_hidden,
-            cluster_policy: wire.cluster_policy.map(ClusterPolicy::from).unwrap_or_default(),
-            max_file_bytes: wire.max_file_bytes,
-            allowed_extensions: wire.allowed_extensions.clone(),
-            tier: wire.tier_policy.clone().map(TierPolicy::from),
-            history: HistorySettings::default(),
-            trash: None,
-            trash_strict: None,
-            links: None,
-            link_max_age: None,
-            public: None,
-            snapshots: None,
-            snapshot_count: 0,
-            changes: None,
-            erasure: None,
-            erasure_after: None,
-            accept_lower_tolerance: None,
-            usage: None,
-            bucket: wire.into(),
-        }
     }
 }

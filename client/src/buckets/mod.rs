@@ -4,8 +4,8 @@
 //! [`BucketDetails`] reports all of it.
 
 mod calls;
-mod config;
 mod details;
 
-pub use config::{BucketConfig, ConfigureMode};
-pub use details::{BucketDetails, UsageBreakdown};
+pub use calls::ConfigureMode;
+pub use details::{BucketDetails, UsageBreakdown, difference};
+pub use proto::buckets::v1::{BucketConfig, Extensions, Limit};

@@ -8,7 +8,7 @@ use proto::erasure::{Code, v1 as wire};
 
 use super::voters::growth_obstacle;
 use crate::buckets::BucketConfig;
-use crate::erasure::{Erasure, ErasureStatus};
+use crate::erasure::ErasureStatus;
 use crate::names::{ClusterState, NodeState, Report, Safety};
 
 impl Report {
@@ -29,8 +29,8 @@ impl Report {
     /// One sentence for each cluster in which `change` to the `current` settings of `bucket` lowers the tolerance.
     /// This is an estimate: the clusters decide by the placement of each chunk.
     pub fn predict_erasure_holds(&self, bucket: &str, current: &BucketConfig, change: &BucketConfig) -> Vec<String> {
-        let from = current.erasure.and_then(Erasure::code);
-        let to = change.erasure.map_or(from, Erasure::code);
+        let from = current.erasure.and_then(|code| Code::try_from(code).ok());
+        let to = change.erasure.map_or(from, |code| Code::try_from(code).ok());
         if change.accept_lower_tolerance.or(current.accept_lower_tolerance.filter(|_| from == to)) == Some(true) {
             return Vec::new();
         }

@@ -5,7 +5,6 @@
 //! twice and does not affect later changes.
 
 mod browse;
-mod bucket;
 mod clusters;
 mod damage;
 mod delete;
@@ -31,7 +30,6 @@ pub use crate::status::{
     BrokenLink, LimitingDisk, LinkPort, PatchStatus, ProcessKind, Report, Safety, SnapshotStatus, SpaceStatus,
 };
 pub use browse::{BrowseOptions, ListOrder, SearchOptions};
-pub use bucket::Bucket;
 pub use damage::{DamageReport, DamageState, DamagedCopy};
 pub use delete::{DeleteOptions, Deleted};
 pub use forecast::{Fate, Removal};

@@ -283,9 +283,8 @@ async fn every_change_whose_answer_was_lost_is_done_once() {
     client.set_password(None, "good enough").await.unwrap();
     client.set_user_enabled("ann", false).await.unwrap();
     assert_eq!(client.set_quota("ann", Some(ByteCount::mib(1))).await.unwrap().quota, Some(ByteCount::mib(1)));
-    let mut config = BucketConfig::default();
-    config.copies = Some(3);
-    assert_eq!(client.update_bucket("ann", config).await.unwrap().bucket.copies, 3);
+    let config = BucketConfig { copies: Some(3), ..BucketConfig::default() };
+    assert_eq!(client.update_bucket("ann", config).await.unwrap().copies, 3);
     client.delete(&path("/me/a"), DeleteOptions::default()).await.unwrap();
     let item = client.trash(&path("/me")).all().await.unwrap().remove(0);
     let restored = client.restore(item.id, Some(&path("/me/b"))).await.unwrap();

@@ -46,7 +46,7 @@ impl Limits {
             let message = format!("the bucket {bucket} requires encryption, but not all servers encrypt their data");
             return Err(Failure::new(Exit::Conflict, ErrorCode::BucketState, message));
         }
-        let quotas = [free(details.quota, details.used), free(details.bucket.quota, details.bucket.used)];
+        let quotas = [free(details.quota, details.used), free(details.owner_quota, details.owner_used)];
         Ok(Self {
             bucket_exists: true,
             encrypts: reply.encrypted,

@@ -48,7 +48,7 @@ pub(crate) async fn run(context: &Context, Args { verb: Verb::Status { wait } }:
     let connection = context.connection(None).await?;
     let (client, console) = (&connection.client, &context.console);
     preflight::require_admin(client).await?;
-    let buckets = client.list_bucket_details().await?;
+    let buckets = client.list_buckets().await?;
     let report = if wait { wait_until_settled(context, client).await? } else { client.report().await? };
     let warnings = report.erasure_warnings(buckets.iter().filter_map(|bucket| bucket.erasure?.code()));
     if console.is_json() {
@@ -73,9 +73,9 @@ pub(super) async fn warnings_for(client: &Client, mut changes: BTreeMap<&str, Bu
         return Vec::new();
     }
     let Ok(report) = client.report().await else { return Vec::new() };
-    let mut warnings = report.erasure_warnings(changes.values().filter_map(|change| change.erasure?.code()));
+    let mut warnings = report.erasure_warnings(changes.values().filter_map(|change| change.erasure?.try_into().ok()));
     for (name, change) in changes.iter().filter(|(_, it)| it.erasure.is_some() || !report.erasure.is_empty()) {
-        let current = client.find_bucket(name).await.ok().flatten().map(|bucket| bucket.config());
+        let current = client.find_bucket(name).await.ok().flatten().map(|bucket| bucket.config);
         warnings.extend(report.predict_erasure_holds(name, &current.unwrap_or_default(), change));
     }
     warnings.iter().map(|warning| human::plain(warning)).collect()

@@ -487,8 +487,8 @@ async fn empty(context: &Context, what: &[String], dry_run: bool) -> Result<(), 
         buckets.insert(bucket_of(&path));
     }
     console.flush()?;
-    for details in connection.client.list_bucket_details().await.unwrap_or_default() {
-        let name = &details.bucket.name;
+    for details in connection.client.list_buckets().await.unwrap_or_default() {
+        let name = &details.name;
         if details.snapshot_count > 0 && (buckets.contains(name) || buckets.contains("")) {
             console.note(&format!("files that snapshots have still use space: see `dbfs snapshot list {name}`"));
         }

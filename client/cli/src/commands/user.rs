@@ -179,8 +179,8 @@ pub(crate) async fn whoami(context: &Context) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
     let user = connection.client.whoami().await?;
     let Some(id) = connection.access_key_id else {
-        let buckets = connection.client.list_bucket_details().await?;
-        let own = buckets.iter().filter(|details| details.bucket.owner == user.name);
+        let buckets = connection.client.list_buckets().await?;
+        let own = buckets.iter().filter(|details| details.owner == user.name);
         let usage: Option<UsageBreakdown> = own.map(|details| details.usage).sum();
         let holders = usage.and_then(describe_breakdown).map(|text| format!("; {text}")).unwrap_or_default();
         let text = || describe(context, &user) + &holders;

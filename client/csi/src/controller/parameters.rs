@@ -91,7 +91,7 @@ mod tests {
     fn parameters_are_the_listed_bucket_settings_in_any_spelling() {
         let pairs = [("keepVersions", "3\r\n"), ("Audit-Reads", "True"), ("csi.storage.k8s.io/pv/name", "x")];
         let config = parse_pairs(&pairs).unwrap();
-        assert_eq!(config.keep_versions, Some(Some(3)));
+        assert_eq!(config.keep_versions, Some(Some(3).into()));
         assert_eq!(config.audit_reads, Some(true));
         for setting in SETTINGS {
             assert!(parse_pairs(&[(setting, "?")]).unwrap_err().contains("invalid value '?'"), "{setting}");

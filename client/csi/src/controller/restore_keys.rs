@@ -34,11 +34,11 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let credentials = Credentials::read(context)?;
     let client = context.connect(&context.target(None)?, None).await?;
     credentials.log_in(&client).await?;
-    let buckets = client.list_bucket_details().await?;
+    let buckets = client.list_buckets().await?;
     let ids: Vec<VolumeId> = buckets
         .iter()
-        .filter(|it| args.volumes.is_empty() || args.volumes.contains(&it.bucket.name))
-        .filter_map(|it| VolumeId::parse(&args.driver_name, &it.bucket.name).filter(|id| id.owns(it)))
+        .filter(|it| args.volumes.is_empty() || args.volumes.contains(&it.name))
+        .filter_map(|it| VolumeId::parse(&args.driver_name, &it.name).filter(|id| id.owns(it)))
         .collect();
     if let Some(unknown) = args.volumes.iter().find(|name| ids.iter().all(|id| id.as_str() != *name)) {
         let message = format!("{unknown:?} is not a dynamic volume of {}", args.driver_name);

@@ -7,7 +7,7 @@
 use cli::output::failure::{Exit, Failure};
 use client::Client;
 use client::access::{KeyCredentials, NewKey, Rights};
-use client::buckets::{BucketConfig, BucketDetails, ConfigureMode};
+use client::buckets::{BucketConfig, BucketDetails, ConfigureMode, difference};
 use client::names::{NewUser, Role};
 use common::error::Kind;
 use common::random::Random;
@@ -43,13 +43,13 @@ impl Volume {
             None => self.create_bucket(&settings, random).await?,
         };
         if !id.owns(&bucket) {
-            return Err(Status::already_exists(format!("the bucket {id} belongs to {}", bucket.bucket.owner)));
+            return Err(Status::already_exists(format!("the bucket {id} belongs to {}", bucket.owner)));
         }
         let size = bucket.quota.unwrap_or(capacity.preferred());
         if bucket.quota.is_none() {
-            settings.quota = Some(Some(size));
+            settings.quota_bytes = Some(Some(size.get()).into());
             client.update_bucket(id.as_str(), settings).await.map_err(to_unfinished)?;
-        } else if !capacity.accepts(size) || !settings.changes_from(&bucket.config()).is_empty() {
+        } else if !capacity.accepts(size) || !difference(&settings, &bucket.config).is_empty() {
             return Err(Status::already_exists(format!("volume {id} exists with another size or other parameters")));
         }
         self.create_key(seed).await.map_err(to_unfinished)?;
@@ -71,8 +71,7 @@ impl Volume {
             Ok(_) => self.require_bucket().await,
             // An interrupted deletion has left the user.
             Err(error) if error.error_code() == ErrorCode::UserExists => {
-                let mut config = BucketConfig::default();
-                config.owner = Some(name.to_owned());
+                let config = BucketConfig { owner: Some(name.to_owned()), ..BucketConfig::default() };
                 self.client.configure_bucket(name, &config, ConfigureMode::Create).await.map_err(to_unfinished)
             }
             Err(error) => Err(to_unfinished(error)),
@@ -96,8 +95,7 @@ impl Volume {
         if current >= wanted {
             return Ok(current);
         }
-        let mut config = BucketConfig::default();
-        config.quota = Some(Some(wanted));
+        let config = BucketConfig { quota_bytes: Some(Some(wanted.get()).into()), ..BucketConfig::default() };
         self.client.update_bucket(self.id.as_str(), config).await.map_err(to_status)?;
         Ok(wanted)
     }
@@ -108,7 +106,7 @@ impl Volume {
         match self.find_bucket().await? {
             Some(bucket) if id.owns(&bucket) => {
                 self.check_unused(&bucket).await?;
-                cli::purge_bucket(client, &id.path(), bucket.history, now).await.map_err(to_status)?;
+                cli::purge_bucket(client, &id.path(), bucket.history(), now).await.map_err(to_status)?;
                 // Unlike `Client::delete_bucket`, this also releases the purged files and unfinished uploads.
                 client.objects().delete_bucket(id.as_str()).await.map_err(to_status)?;
             }

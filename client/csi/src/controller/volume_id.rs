@@ -36,7 +36,7 @@ impl VolumeId {
 
     /// Any user can create a bucket with the name of a volume, but only an administrator can create its owner.
     pub(super) fn owns(&self, details: &BucketDetails) -> bool {
-        details.bucket.owner == self.0
+        details.owner == self.0
     }
 
     pub(super) fn as_str(&self) -> &str {

@@ -6,11 +6,9 @@
 //! - Files never go into a bucket that belongs to another user in the target (P9).
 //! - Quotas and restrictions are set after the files are copied, because older files may violate them.
 
-use std::time::Duration;
-
 use cli::output::failure::Failure;
 use client::access::{GrantKind, Grantee, Rights};
-use client::buckets::{BucketConfig, BucketDetails, ConfigureMode};
+use client::buckets::{BucketConfig, BucketDetails, ConfigureMode, Extensions};
 use client::names::{Role, User};
 use common::units::ByteCount;
 use proto::erasure::Code;
@@ -39,8 +37,7 @@ pub(super) struct Accounts<'a> {
 
 impl<'a> Accounts<'a> {
     pub(super) fn read(names: &'a Names, target: &'a Installation, report: &'a Report) -> Result<Self, Failure> {
-        let (users, buckets) =
-            (target.wait(target.client.list_users())?, target.wait(target.client.list_bucket_details())?);
+        let (users, buckets) = (target.wait(target.client.list_users())?, target.wait(target.client.list_buckets())?);
         Ok(Self { names, target, report, users, buckets, stores: names.stores() })
     }
 
@@ -90,13 +87,12 @@ impl<'a> Accounts<'a> {
             let (subject, existing) = (format!("bucket {name}"), self.bucket(name));
             let came_with_user = self.user(name).is_none() && users.iter().any(|user| user.name == *name);
             if existing.is_none() && !came_with_user {
-                let mut config = BucketConfig::default();
-                config.owner = Some(owner.clone());
+                let config = BucketConfig { owner: Some(owner.clone()), ..BucketConfig::default() };
                 self.apply_change(&subject, client.configure_bucket(name, &config, ConfigureMode::Create))?;
-            } else if existing.map_or(name, |found| &found.bucket.owner) != owner {
+            } else if existing.map_or(name, |found| &found.owner) != owner {
                 self.update_bucket(name, |change| change.owner = Some(owner.clone()))?;
             }
-            if existing.is_none_or(|found| found.used.get() == 0 && found.bucket.copies != *copies) {
+            if existing.is_none_or(|found| found.used.get() == 0 && found.copies != *copies) {
                 self.update_bucket(name, |change| change.copies = Some(*copies))?;
             }
             self.set_trash_and_links(name)?;
@@ -116,7 +112,7 @@ impl<'a> Accounts<'a> {
     ) -> Result<Vec<String>, Failure> {
         let mut unconfirmed = Vec::new();
         for details in &self.buckets {
-            let name = &details.bucket.name;
+            let name = &details.name;
             let needs_check = is_affected(name.as_str()) && !merged.contains(&format!("/{name}"));
             if needs_check && namesakes::has_own_entries(details, mark, self.target)? {
                 unconfirmed.push(name.clone());
@@ -133,7 +129,7 @@ impl<'a> Accounts<'a> {
 
     /// The target's buckets that `buckets` lacks, as `/BUCKET`, apart from those of that administrator.
     fn buckets_beyond(&self, buckets: &[(String, String, u32)]) -> Vec<String> {
-        let of_others = self.buckets.iter().map(|it| &it.bucket).filter(|it| it.owner != self.target.user);
+        let of_others = self.buckets.iter().filter(|it| it.owner != self.target.user);
         let beyond = of_others.filter(|it| buckets.iter().all(|(name, ..)| *name != it.name));
         beyond.map(|it| format!("/{}", it.name)).collect()
     }
@@ -151,26 +147,29 @@ impl<'a> Accounts<'a> {
                 BucketSettings { forbids_links: true, public_access_block, ..BucketSettings::default() }
             }
         };
-        let (existing, mut change) = (self.bucket(name), BucketConfig::default());
-        let (is_empty, link_max_age) =
-            (existing.is_none_or(|found| found.used.get() == 0), existing.and_then(|found| found.link_max_age));
-        change.trash_strict = (!settings.purges_trash).then_some(true);
-        change.trash = settings.trash_millis.filter(|_| is_empty).map(Duration::from_millis);
-        change.links = settings.forbids_links.then_some(false);
-        change.public = settings.public_access_block.filter(|block| *block != Default::default()).map(|_| false);
-        let limit = settings.link_millis_max.map(Duration::from_millis);
-        change.link_max_age = limit.filter(|limit| link_max_age.is_none_or(|own| *limit < own)).map(Some);
+        let existing = self.bucket(name);
+        let is_empty = existing.is_none_or(|found| found.used.get() == 0);
+        let own_limit = existing.and_then(|found| found.config.link_millis_max?.max);
+        let tighter_limit = settings.link_millis_max.filter(|limit| own_limit.is_none_or(|own| *limit < own));
+        let change = BucketConfig {
+            trash_strict: (!settings.purges_trash).then_some(true),
+            trash_millis: settings.trash_millis.filter(|_| is_empty),
+            links: settings.forbids_links.then_some(false),
+            public: settings.public_access_block.filter(|block| *block != Default::default()).map(|_| false),
+            link_millis_max: tighter_limit.map(|limit| Some(limit).into()),
+            ..BucketConfig::default()
+        };
         if change.is_empty() { Ok(()) } else { self.update_bucket(name, |empty| *empty = change) }
     }
 
     /// Fails if the bucket exists in the target with a different owner. The exception is an empty target bucket that is
     /// named after its owner, if that user also exists in the source.
     fn check_owner(&self, name: &str, owner: &str, users: &[UserRow]) -> Result<(), Failure> {
-        let Some(BucketDetails { bucket, used, .. }) = self.bucket(name) else {
+        let Some(bucket) = self.bucket(name) else {
             return Ok(());
         };
         if bucket.owner == owner
-            || (bucket.owner == name && used.get() == 0 && users.iter().any(|user| user.name == name))
+            || (bucket.owner == name && bucket.used.get() == 0 && users.iter().any(|user| user.name == name))
         {
             return Ok(());
         }
@@ -194,9 +193,10 @@ impl<'a> Accounts<'a> {
         let query = "SELECT name, quota_bytes, audit_reads FROM bucket_details JOIN buckets USING (bucket_id)
             WHERE quota_bytes IS NOT NULL OR audit_reads ORDER BY bucket_id";
         for (name, quota, audit_reads) in self.rows::<(String, Option<u64>, bool)>("bucket_details", query)? {
-            let quota = self.bucket(&name).and_then(|found| found.quota).or(quota.map(ByteCount::new));
+            let quota = self.bucket(&name).and_then(|found| found.quota).map(ByteCount::get).or(quota);
             self.update_bucket(&name, |change| {
-                (change.quota, change.audit_reads) = (Some(quota), audit_reads.then_some(true))
+                change.quota_bytes = Some(quota.into());
+                change.audit_reads = audit_reads.then_some(true);
             })?;
         }
         if !self.rows::<bool>("access_keys", "SELECT 1 FROM access_keys ORDER BY key_id")?.is_empty() {
@@ -244,9 +244,10 @@ impl<'a> Accounts<'a> {
         for (name, max_bytes, list) in self.rows::<(String, Option<u64>, String)>("bucket_restrictions", query)? {
             let existing = self.bucket(&name);
             self.update_bucket(&name, |change| {
-                change.max_file_bytes = Some(existing.and_then(|found| found.max_file_bytes).or(max_bytes));
+                change.max_file_bytes = Some(existing.and_then(|found| found.max_file_bytes).or(max_bytes).into());
                 if existing.is_none_or(|found| found.allowed_extensions.is_empty()) {
-                    change.allowed_extensions = Some(list.split_terminator(',').map(str::to_owned).collect());
+                    let extensions = list.split_terminator(',').map(str::to_owned).collect();
+                    change.allowed_extensions = Some(Extensions { extensions });
                 }
             })?;
         }
@@ -334,7 +335,7 @@ impl<'a> Accounts<'a> {
     }
 
     fn bucket(&self, name: &str) -> Option<&BucketDetails> {
-        self.buckets.iter().find(|details| details.bucket.name == name)
+        self.buckets.iter().find(|details| details.name == name)
     }
 
     /// Runs `query` if the source has `table`, and reports unreadable rows.

@@ -94,7 +94,7 @@ pub(super) fn has_own_entries(
     mark: Option<&Mark>,
     target: &Installation,
 ) -> Result<bool, Failure> {
-    let name = &bucket.bucket.name;
+    let name = &bucket.name;
     if mark.map_or(Ok(false), |mark| mark.is_in(name, target))? {
         return Ok(false);
     }

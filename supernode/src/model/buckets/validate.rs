@@ -77,7 +77,7 @@ fn authorize_new(
 }
 
 fn authorize(at: ApplyContext<'_>, caller: Caller, name: &str, config: &BucketConfig) -> Result<Update, ApplyError> {
-    if needs_any(config, &[Setter::Admin, Setter::Creator]) || *config == BucketConfig::default() {
+    if needs_any(config, &[Setter::Admin, Setter::Creator]) || config.is_empty() {
         check(caller, Action::Administer("change buckets"))?;
         return Ok(Update::of(find(at.tables, caller, name)?.0));
     }

@@ -37,10 +37,10 @@ pub(super) struct CurrentState {
 impl CurrentState {
     pub(super) async fn read(client: &Client, desired: &DesiredState, file: &str) -> Result<Self, Failure> {
         let users = client.list_users().await?;
-        let buckets = client.list_bucket_details().await?;
+        let buckets = client.list_buckets().await?;
         let mut current = Self {
             users: users.into_iter().map(|user| (user.name.clone(), user)).collect(),
-            buckets: buckets.into_iter().map(|details| (details.bucket.name.clone(), details)).collect(),
+            buckets: buckets.into_iter().map(|details| (details.name.clone(), details)).collect(),
             ..Self::default()
         };
         if desired.uses_shared_access() {

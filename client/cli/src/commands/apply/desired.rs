@@ -9,6 +9,7 @@ use client::access::{Grantee, Rights};
 use client::names::Role;
 use common::config;
 use common::path::RemotePath;
+use common::units::ByteCount;
 use proto::COPIES_MAX;
 use proto::account::{QUOTA_BYTES_MAX, check_name, check_name_of};
 use proto::error::ErrorCode;
@@ -188,8 +189,8 @@ impl DesiredState {
         for bucket in &desired.buckets {
             check_name_of("bucket", &bucket.name.value).map_err(|reason| invalid_entry(file, &bucket.name, &reason))?;
             let config = bucket.config();
-            check_quota(file, &bucket.name, config.quota.map(Quota))?;
-            if config.tier.flatten().is_some_and(|tier| tier.is_empty()) {
+            check_quota(file, &bucket.name, config.quota_bytes.map(|limit| Quota(limit.max.map(ByteCount::new))))?;
+            if bucket.has_empty_tier() {
                 return Err(invalid_entry(file, &bucket.name, "the tier is empty; write none for no tier"));
             }
             if config.copies.is_some_and(|copies| !(1..=COPIES_MAX).contains(&copies)) {

@@ -18,6 +18,7 @@ use client::Client;
 use client::buckets::ConfigureMode;
 use proto::error::ErrorCode;
 
+use crate::commands::bucket::options::EXAMPLE_KEYS;
 use crate::commands::preflight;
 use crate::context::Context;
 use crate::output::failure::Failure;
@@ -31,7 +32,7 @@ use step::{Action, Kind, Step};
 
 /// Makes users, buckets, groups, grants and access keys match a YAML file (admin).
 #[derive(Clone, Debug, clap::Args)]
-#[command(after_help = "\
+#[command(after_help = format!("\
 An example file with every key:
   users:
     - name: ada
@@ -41,32 +42,7 @@ An example file with every key:
       quota: 500GiB                  # or none
       enabled: true
   buckets:                           # a new user gets a bucket of the same name
-    - name: projects
-      owner: ada                     # needed to create the bucket
-      quota: 100GiB                  # or none
-      copies: 3
-      clusters: 1                    # how many clusters store each file
-      cluster_ack: async             # or sync
-      tier: cold                     # or none
-      tier_mode: move                # or mirror
-      tier_after: 30d                # only for move
-      erasure: 4+2                   # or off
-      erasure_after: 1h              # only with a code
-      accept_lower_tolerance: off    # on: convert even if fewer nodes, hosts or zones may then fail
-      audit_reads: true
-      max_file_size: 100MiB          # or none
-      allowed_extensions: [pdf, txt] # or any
-      versioning: on                 # or suspended
-      keep_versions: 10              # or all
-      keep_versions_for: 90d         # or forever
-      object_lock: false             # true cannot be undone
-      trash: 7d                      # or off
-      trash_strict: off              # on: a write never purges the trash
-      links: on                      # or off
-      link_max_age: 30d              # or forever
-      public: on                     # off: forbids grants to everyone
-      snapshots: hourly=24,daily=30  # or off
-      changes: on                    # or off
+    - name: projects{EXAMPLE_KEYS}
   groups:
     - name: team
       members: [ada]                 # exactly these users
@@ -84,7 +60,7 @@ An example file with every key:
 Objects and settings that the file does not mention are left unchanged, and so are shares from the console. \
 password_file and secret_file are relative to the directory of the YAML file, and only their first line is used. A key \
 that differs, also in its secret, is revoked and created again. A user with password_file must not have the name of \
-a user of single sign-on.")]
+a user of single sign-on."))]
 pub struct Args {
     /// The file (YAML), or - for stdin
     #[arg(short, long, value_name = "FILE")]

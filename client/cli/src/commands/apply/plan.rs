@@ -5,8 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::access::Grantee;
-use client::buckets::BucketDetails;
+use client::buckets::{BucketConfig, Extensions, Limit, difference};
 use client::names::Role;
+use client::versions::Versioning;
 use common::units::ByteCount;
 use proto::COPIES_DEFAULT;
 use proto::rights::{GRANTS_PER_BUCKET_MAX, GROUPS_MAX, GROUPS_PER_USER_MAX, KEYS_PER_USER_MAX};
@@ -14,8 +15,7 @@ use proto::rights::{GRANTS_PER_BUCKET_MAX, GROUPS_MAX, GROUPS_PER_USER_MAX, KEYS
 use super::current::CurrentState;
 use super::desired::{DesiredGrant, DesiredGroup, DesiredKey, DesiredState, DesiredUser, invalid_entry};
 use super::step::{Action, Change, Kind, Step};
-use crate::commands::bucket::options::BucketOptions;
-use crate::commands::bucket::setting;
+use crate::commands::bucket::options::{BucketOptions, list_settings};
 use crate::commands::quota::Quota;
 use crate::output::failure::Failure;
 
@@ -129,15 +129,11 @@ impl<'a> Planner<'a> {
         let name = &bucket.name.value;
         let known = self.current.buckets.get(name);
         let comes_with_user = known.is_none() && self.buckets.contains_key(name);
-        let new = BucketDetails::from(proto::names::v1::Bucket { copies: COPIES_DEFAULT, ..Default::default() });
-        let details = known.unwrap_or(&new);
-        let mut current = details.config();
-        if known.is_none() {
-            current.owner = comes_with_user.then(|| name.clone());
-        }
-        let config = bucket.config().changes_from(&current);
+        let initial = || initial_config(comes_with_user.then(|| name.clone()));
+        let current = known.map_or_else(initial, |details| details.config.clone());
+        let config = difference(&bucket.config(), &current);
         match (&current.owner, &config.owner) {
-            (from, Some(to)) => self.assign_bucket(from.as_ref(), to, details.used.get())?,
+            (from, Some(to)) => self.assign_bucket(from.as_ref(), to, known.map_or(0, |details| details.used.get()))?,
             (None, None) => return Err("there is no such bucket, and a new one needs an owner".to_owned()),
             (Some(_), None) => {}
         }
@@ -151,8 +147,8 @@ impl<'a> Planner<'a> {
         if config.clusters.is_some_and(|to| !(1..=available).contains(&(to as usize))) {
             return Err(format!("clusters must be 1 to {available}, the number of clusters that are not draining"));
         }
-        let before = setting::list(&current);
-        let changes = setting::list(&config)
+        let before = list_settings(&current);
+        let changes = list_settings(&config)
             .into_iter()
             .map(|to| Some(Change::Setting { from: before.iter().find(|from| from.key == to.key).cloned(), to }));
         Ok(Step::new(Kind::Bucket { config: Box::new(config), comes_with_user }, name, known.is_some(), changes))
@@ -255,6 +251,26 @@ impl<'a> Planner<'a> {
     }
 }
 
+/// The settings of a new bucket that a plan omits if the input file repeats them.
+fn initial_config(owner: Option<String>) -> BucketConfig {
+    BucketConfig {
+        owner,
+        quota_bytes: Some(Limit::default()),
+        audit_reads: Some(false),
+        max_file_bytes: Some(Limit::default()),
+        allowed_extensions: Some(Extensions::default()),
+        copies: Some(COPIES_DEFAULT),
+        clusters: Some(1),
+        cluster_sync: Some(false),
+        tier: Some(String::new()),
+        versioning: Some(Versioning::Off.to_wire()),
+        keep_versions: Some(Limit::default()),
+        keep_versions_millis: Some(Limit::default()),
+        object_lock: Some(false),
+        ..BucketConfig::default()
+    }
+}
+
 fn quota_change(from: Option<ByteCount>, desired: Option<Quota>) -> Option<Change> {
     let Quota(to) = desired.filter(|desired| desired.0 != from)?;
     Some(Change::QuotaBytes { from: from.map(ByteCount::get), to: to.map(ByteCount::get) })
@@ -263,6 +279,7 @@ fn quota_change(from: Option<ByteCount>, desired: Option<Quota>) -> Option<Chang
 #[cfg(test)]
 mod tests {
     use client::access::Rights;
+    use proto::buckets::v1::{Bucket, Usage};
     use proto::names::v1 as wire;
     use serde_json::json;
 
@@ -276,7 +293,9 @@ mod tests {
             let user = wire::User { name: name.to_owned(), single_sign_on: name == "bob", ..Default::default() };
             (name.to_owned(), user.try_into().unwrap())
         };
-        let docs = wire::Bucket { owner: "ada".to_owned(), bucket_used_bytes: 5, ..Default::default() };
+        let config = initial_config(Some("ada".to_owned()));
+        let usage = Usage { used_bytes: 5, ..Usage::default() };
+        let docs = Bucket { config: Some(config), usage: Some(usage), ..Bucket::default() };
         let key = |id: &str, path: &str| {
             let (access_key_id, user, path) = (id.to_owned(), "ada".to_owned(), path.to_owned());
             let key = proto::access::v1::AccessKey { access_key_id, user, path, rights: 2, ..Default::default() };

@@ -130,7 +130,7 @@ fn as_field_change<S: Serializer>(from: &Option<Setting>, to: &Setting, serializ
         from: Option<&'a Value>,
         to: &'a Value,
     }
-    FieldChange { field: to.field, from: from.as_ref().map(|from| &from.value), to: &to.value }.serialize(serializer)
+    FieldChange { field: &to.field, from: from.as_ref().map(|from| &from.value), to: &to.value }.serialize(serializer)
 }
 
 fn as_names<S: Serializer>(rights: &Rights, serializer: S) -> Result<S::Ok, S::Error> {

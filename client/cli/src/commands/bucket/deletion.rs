@@ -50,8 +50,9 @@ pub(super) async fn run(context: &Context, connection: &Connection, args: Args) 
     let (bucket, clock) = (|| RemotePath::root().join(name), &context.seams.clock);
     if args.dry_run || !context.options.yes {
         preflight::require_login(connection)?;
-        let BucketDetails { used, history, snapshot_count, .. } = preflight::find_bucket(client, name).await?;
-        let has_history = history.versioning != Versioning::Off;
+        let BucketDetails { used, versioning, object_lock, snapshot_count, .. } =
+            preflight::find_bucket(client, name).await?;
+        let has_history = versioning != Versioning::Off;
         let kept = if has_history { "files, history and trash" } else { "files and trash" };
         if !args.force && snapshot_count > 0 {
             let message = format!("the bucket {name} has snapshots");
@@ -62,7 +63,7 @@ pub(super) async fn run(context: &Context, connection: &Connection, args: Args) 
             let message = format!("the bucket {name}{history} or its trash is not empty");
             return Err(Failure::of(ErrorCode::NotEmpty, message).hint(NOT_EMPTY_HINT));
         }
-        if history.object_lock {
+        if object_lock {
             check_unlocked(client, &bucket()?, clock.wall()).await?;
         }
         let snapshots = describe(&deletable_snapshots(client, name).await?).map(|text| format!(", {text}"));
@@ -127,8 +128,7 @@ fn describe(SnapshotList { snapshots, .. }: &SnapshotList) -> Option<String> {
 /// Ends the `schedule` first, because it would replace its snapshots at once.
 async fn delete_snapshots(client: &Client, bucket: &str, schedule: SnapshotSchedule) -> Result<(), Failure> {
     if schedule != SnapshotSchedule::default() {
-        let mut config = BucketConfig::default();
-        config.snapshots = Some(SnapshotSchedule::default());
+        let config = BucketConfig { snapshots: Some(SnapshotSchedule::default()), ..BucketConfig::default() };
         client.update_bucket(bucket, config).await?;
     }
     for snapshot in client.snapshots(bucket).await?.snapshots {

@@ -17,7 +17,7 @@ use crate::commands::preflight::{self, print_planned};
 use crate::commands::public::PublicPaths;
 use crate::context::Context;
 use crate::output::failure::Failure;
-use options::BucketOptions;
+use options::{BucketOptions, list_settings};
 
 /// Creates, lists, changes and deletes buckets.
 #[derive(Clone, Debug, clap::Args)]
@@ -77,11 +77,11 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 async fn list(context: &Context, client: &Client) -> Result<(), Failure> {
     let (console, root) = (&context.console, RemotePath::root());
     let mut public = PublicPaths::look_up(client, [&root]);
-    let buckets = client.list_bucket_details().await?;
+    let buckets = client.list_buckets().await?;
     public.wait(context).await;
     let mut rows = Vec::new();
     for details in &buckets {
-        let path = root.join(&details.bucket.name)?;
+        let path = root.join(&details.name)?;
         if console.is_json() {
             console.object(&public.mark(&path, details))?;
         } else {
@@ -98,7 +98,8 @@ async fn configure(
     mode: ConfigureMode,
 ) -> Result<(), Failure> {
     let (name, config, is_new) = (&args.bucket.name.value, args.bucket.config(), mode == ConfigureMode::Create);
-    let (console, settings) = (&context.console, setting::list(&config));
+    let console = &context.console;
+    let settings = list_settings(&config);
     let warnings = warnings_for(client, [(name.as_str(), config.clone())].into()).await;
     if args.dry_run {
         client.check_bucket_config(name, &config, mode).await?;
@@ -113,7 +114,7 @@ async fn configure(
     }
     warnings.iter().for_each(|warning| console.warn(warning));
     if config.public == Some(true) && !is_new {
-        let path = RemotePath::root().join(&bucket.bucket.name)?;
+        let path = RemotePath::root().join(&bucket.name)?;
         match PublicPaths::fetch(context, client, &path).await.describe(&path) {
             Some(grants) => console.warn(&console.name(&format!("the bucket's grants to everyone apply: {grants}"))),
             None => console.note("nothing is public yet: see `dbfs grant add --everyone`"),
@@ -130,10 +131,10 @@ async fn configure(
 
 /// Explains the effects of `config` that the resulting `bucket` does not show.
 fn notes(config: &BucketConfig, bucket: &BucketDetails, is_new: bool) -> impl Iterator<Item = &'static str> + use<> {
-    let sets_tier = config.tier.is_some() || config.tier_mode.is_some() || config.tier_after.is_some();
-    let sets_erasure = config.erasure.is_some() || config.erasure_after.is_some();
-    let sets_limits = config.keep_versions.is_some() || config.keep_versions_for.is_some();
-    let versioning = (config.versioning, bucket.history.versioning);
+    let sets_tier = config.tier.is_some() || config.tier_moves.is_some() || config.tier_after_millis.is_some();
+    let sets_erasure = config.erasure.is_some() || config.erasure_after_millis.is_some();
+    let sets_limits = config.keep_versions.is_some() || config.keep_versions_millis.is_some();
+    let versioning = (config.versioning.map(Versioning::from_wire), bucket.versioning);
     let notes = [
         (sets_tier && !is_new, "existing files follow in the background: see `dbfs tier status`"),
         (sets_erasure && !is_new, "existing files are converted in the background: see `dbfs erasure status`"),
@@ -142,7 +143,7 @@ fn notes(config: &BucketConfig, bucket: &BucketDetails, is_new: bool) -> impl It
             "existing files are copied in the background: see `dbfs replication status`",
         ),
         (
-            config.cluster_ack.is_some() && bucket.cluster_policy.clusters == 1,
+            config.cluster_sync.is_some() && bucket.clusters == 1,
             "--cluster-ack has no effect until --clusters is at least 2",
         ),
         (
@@ -150,7 +151,7 @@ fn notes(config: &BucketConfig, bucket: &BucketDetails, is_new: bool) -> impl It
             "versioning cannot return to off, so it is suspended; --keep-versions 0 removes the existing history",
         ),
         (
-            config.trash.is_some_and(|period| period.is_zero()) && !is_new,
+            config.trash_millis == Some(0) && !is_new,
             "deleted files can no longer be restored; `dbfs trash empty` removes the items that are already in the trash",
         ),
         (config.public == Some(false) && !is_new, "any grants to everyone are suspended until --public on"),

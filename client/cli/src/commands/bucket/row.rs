@@ -1,18 +1,13 @@
 //! A bucket as one row of text.
 
-use std::time::Duration;
-
 use client::buckets::{BucketDetails, UsageBreakdown};
-use client::tier::TierMode;
-use client::versions::{HistorySettings, Versioning};
-use common::units::{ByteCount, Span};
+use common::units::ByteCount;
 
-use super::setting::{span, trash_period};
+use super::options::setting_cells;
 use crate::output::console::Console;
-use crate::output::human;
 
 pub(super) fn describe_copies(details: &BucketDetails) -> String {
-    match details.bucket.copies {
+    match details.copies {
         1 => "1 copy (reduced durability)".to_owned(),
         more => format!("{more} copies"),
     }
@@ -25,10 +20,10 @@ fn usage(details: &BucketDetails) -> String {
         Some(quota) => format!("{used} of {quota}"),
         None => format!("{used} no quota"),
     };
-    let of_owner = describe(details.bucket.used, details.bucket.quota);
+    let of_owner = describe(details.owner_used, details.owner_quota);
     match details.quota {
         _ if details.usage_hidden => "-".to_owned(),
-        None if details.used == details.bucket.used => of_owner,
+        None if details.used == details.owner_used => of_owner,
         quota => format!("{} (owner: {of_owner})", describe(details.used, quota)),
     }
 }
@@ -48,70 +43,30 @@ pub(crate) fn describe_breakdown(usage: UsageBreakdown) -> Option<String> {
 
 pub(super) fn cells(console: &Console, details: &BucketDetails) -> Vec<String> {
     let mut row = vec![
-        console.name_out(&details.bucket.name),
-        format!("owner {}", console.name_out(&details.bucket.owner)),
+        console.name_out(&details.name),
+        format!("owner {}", console.name_out(&details.owner)),
         describe_copies(details),
         usage(details),
     ];
-    let (clusters, ack) = (details.cluster_policy.clusters, human::word(&details.cluster_policy.cluster_ack));
-    row.extend((clusters > 1).then(|| format!("{clusters} clusters, {ack}")));
-    row.extend(details.tier.as_ref().map(|tier| match (tier.mode, tier.after_millis) {
-        (TierMode::Move, 0) => format!("moves to {}", tier.name),
-        (TierMode::Move, after) => format!("moves to {} after {}", tier.name, Span::millis(after)),
-        _ => format!("mirrors to {}", tier.name),
-    }));
-    row.extend(details.erasure.zip(details.erasure_after).map(|(code, after)| match after {
-        Duration::ZERO => format!("erasure {code}"),
-        _ => format!("erasure {code} after {}", span(after)),
-    }));
-    row.extend((details.accept_lower_tolerance == Some(true)).then(|| "lower tolerance accepted".to_owned()));
-    row.extend(details.audit_reads.then(|| "reads audited".to_owned()));
-    row.extend(details.max_file_bytes.map(|bytes| format!("files up to {}", ByteCount::new(bytes))));
-    row.extend(
-        (!details.allowed_extensions.is_empty()).then(|| format!("only {}", details.allowed_extensions.join(","))),
-    );
-    row.extend(history_cells(details.history));
-    row.extend(details.trash.map(|period| format!("trash {}", trash_period(period))));
-    row.extend((details.trash_strict == Some(true)).then(|| "strict trash".to_owned()));
-    row.extend(match details.links {
-        Some(false) => Some("no links".to_owned()),
-        _ => details.link_max_age.map(|age| format!("links up to {}", span(age))),
-    });
-    row.extend((details.public == Some(false)).then(|| "no public access".to_owned()));
-    row.extend(details.snapshots.filter(|it| it.periods().next().is_some()).map(|it| format!("snapshots {it}")));
-    row.extend((details.snapshot_count > 0).then(|| human::count(details.snapshot_count.into(), "snapshot")));
-    row.extend((details.changes == Some(true)).then(|| "changes recorded".to_owned()));
+    row.extend(setting_cells(details));
     row.extend(details.usage.and_then(describe_breakdown));
     row
 }
 
-fn history_cells(settings: HistorySettings) -> impl Iterator<Item = String> {
-    let count = settings.keep_versions.map(|count| human::count(count.into(), "earlier version"));
-    let cells = [
-        (settings.versioning != Versioning::Off).then(|| format!("versioning {}", human::word(&settings.versioning))),
-        match (count, settings.keep_versions_for.map(span)) {
-            (Some(count), Some(age)) => Some(format!("keeps {count} for {age}")),
-            (Some(count), None) => Some(format!("keeps {count}")),
-            (None, Some(age)) => Some(format!("keeps earlier versions for {age}")),
-            (None, None) => None,
-        },
-        settings.object_lock.then(|| "object lock".to_owned()),
-    ];
-    cells.into_iter().flatten()
-}
-
 #[cfg(test)]
 mod tests {
-    use proto::names::v1::Bucket;
+    use proto::buckets::v1::{Bucket, Usage};
 
     use super::*;
 
     #[test]
     fn usage_names_the_owner_only_if_the_figures_differ() {
-        let only = || Bucket { quota_bytes: Some(9), used_bytes: 5, bucket_used_bytes: 5, ..Bucket::default() };
-        assert_eq!(usage(&only().into()), "5 B of 9 B");
-        let second = Bucket { bucket_quota_bytes: Some(3), bucket_used_bytes: 2, ..only() };
-        assert_eq!(usage(&second.into()), "2 B of 3 B (owner: 5 B of 9 B)");
-        assert_eq!(usage(&Bucket { usage_hidden: true, ..Bucket::default() }.into()), "-");
+        let only = Usage { owner_quota_bytes: Some(9), owner_used_bytes: 5, used_bytes: 5, breakdown: None };
+        let mut details = BucketDetails::from(Bucket { usage: Some(only), ..Bucket::default() });
+        assert_eq!(usage(&details), "5 B of 9 B");
+        details.quota = Some(ByteCount::new(3));
+        details.used = ByteCount::new(2);
+        assert_eq!(usage(&details), "2 B of 3 B (owner: 5 B of 9 B)");
+        assert_eq!(usage(&Bucket::default().into()), "-");
     }
 }

@@ -66,7 +66,7 @@ impl<'a> Host<'a> {
     }
 
     pub(super) async fn drain(mut self, wait: bool, dry_run: bool) -> Result<(), Failure> {
-        let buckets = self.connection.client.list_bucket_details().await?;
+        let buckets = self.connection.client.list_buckets().await?;
         let codes = Vec::from_iter(buckets.iter().filter_map(|bucket| bucket.erasure?.code()));
         host_checks::check_room(&self.report, &self.name, &codes)?;
         host_checks::check_quorums(&self.report, &self.name)?;

@@ -56,12 +56,12 @@ async fn fetch(context: &Context, bucket: Option<&str>) -> Result<Vec<(String, S
         return Ok(vec![(target.bucket, list)]);
     }
     let (client, mut lists) = (context.connection(None).await?.client, Vec::new());
-    for details in client.list_bucket_details().await? {
+    for details in client.list_buckets().await? {
         if details.snapshot_count > 0 || details.snapshots != Some(SnapshotSchedule::default()) {
-            match client.snapshots(&details.bucket.name).await {
+            match client.snapshots(&details.name).await {
                 // The caller may list only a part of the bucket, or it is gone.
                 Err(error) if error.error_code() == ErrorCode::Denied || error.kind() == Kind::NotFound => {}
-                list => lists.push((details.bucket.name, list?)),
+                list => lists.push((details.name, list?)),
             }
         }
     }
