@@ -17,7 +17,7 @@ use crate::model::buckets::{restrictions, settings, tier_table};
 use crate::model::clusters::policy;
 use crate::model::error::ApplyError;
 
-/// The level of every setting up to the floor.
+/// The level of the settings of release 0.4.0. The row of a later setting has the number of the level that added it.
 const FIRST: FeatureLevel = FeatureLevel::FIRST;
 
 /// The callers who may give a setting.
