@@ -23,7 +23,7 @@ macro_rules! details {
         |$bucket:ident, $usage:ident|
         $($(#[$attribute:meta])* $field:ident: $type:ty $(= $value:expr)? $(, from $($setting:ident)+)?;)+
     ) => {
-        /// A top-level directory with an owner, its settings and its usage. A limit of null means unlimited.
+        /// A top-level directory with an owner, its settings and its usage.
         #[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
         #[schema(as = Bucket)]
         #[non_exhaustive]
@@ -51,13 +51,13 @@ macro_rules! details {
 
 details! {
     |bucket, usage|
-    /// The first component of every path in the bucket.
+    /// The bucket's name, which is the first component of every path in it.
     name: String = bucket.name;
     /// The user against whose quota the bucket's content counts.
     owner: String = owner.unwrap_or_default(), from owner;
     /// The replication factor for new uploads.
     copies: u32 = copies.unwrap_or_default(), from copies;
-    /// The owner's quota. Quotas count file sizes, regardless of the number of copies.
+    /// The owner's quota, which counts file sizes regardless of the number of copies. Null if unlimited.
     #[serde(rename = "quota_bytes", serialize_with = "json::bytes")]
     #[schema(value_type = Option<u64>, required)]
     owner_quota: Option<ByteCount> = usage.owner_quota_bytes.map(ByteCount::new);
@@ -65,7 +65,7 @@ details! {
     #[serde(rename = "used_bytes", serialize_with = "json::bytes")]
     #[schema(value_type = u64)]
     owner_used: ByteCount = ByteCount::new(usage.owner_used_bytes);
-    /// The bucket's own quota.
+    /// The bucket's own quota. Null if unlimited.
     #[serde(rename = "bucket_quota_bytes", serialize_with = "json::bytes")]
     #[schema(value_type = Option<u64>, required)]
     quota: Option<ByteCount> = max(quota_bytes).map(ByteCount::new), from quota_bytes;
@@ -83,12 +83,12 @@ details! {
     #[schema(value_type = String)]
     cluster_ack: ClusterAck = if cluster_sync == Some(true) { ClusterAck::Sync } else { ClusterAck::Async },
         from cluster_sync;
-    /// The size limit for new files.
+    /// The size limit for new files. Null if unlimited.
     #[schema(required)]
     max_file_bytes: Option<u64> = max(max_file_bytes), from max_file_bytes;
     /// The extensions that new files may have, in lower case and without the leading dot. Empty allows every name.
     allowed_extensions: Vec<String> = allowed_extensions.unwrap_or_default().extensions, from allowed_extensions;
-    /// The S3 tier in use, or null.
+    /// Null if the bucket uses no S3 tier.
     #[schema(required)]
     tier: Option<TierPolicy> = tier_policy(tier, tier_moves, tier_after_millis),
         from tier tier_moves tier_after_millis;
@@ -103,18 +103,18 @@ details! {
     /// Whether files are converted even if fewer nodes, hosts or zones may then fail.
     #[schema(required)]
     accept_lower_tolerance: Option<bool>, from accept_lower_tolerance;
-    /// Whether the bucket keeps history.
+    /// Whether the bucket keeps history: `off`, `on` or `suspended`.
     versioning: Versioning = versioning.map(Versioning::from_wire).unwrap_or_default(), from versioning;
-    /// How many earlier versions of each file are kept.
+    /// How many earlier versions of each file are kept. Null if unlimited.
     #[schema(required)]
     keep_versions: Option<u32> = max(keep_versions).and_then(|count| count.try_into().ok()), from keep_versions;
-    /// How long a version is kept after it was replaced or deleted.
+    /// How long a version is kept after it was replaced or deleted. Null if unlimited.
     #[serde(rename = "keep_versions_for_millis", serialize_with = "json::millis")]
     #[schema(value_type = Option<u64>, required)]
     keep_versions_for: Option<Duration> = max_age(keep_versions_millis), from keep_versions_millis;
     /// Whether versions can be locked.
     object_lock: bool = object_lock.unwrap_or_default(), from object_lock;
-    /// How long deleted and replaced files stay in the trash. 0: the trash is off. Null: the supernodes' default.
+    /// How long deleted and replaced files stay in the trash. 0 if it is off, null for the supernodes' default.
     #[serde(rename = "trash_millis", serialize_with = "json::millis")]
     #[schema(value_type = Option<u64>, required)]
     trash: Option<Duration> = trash_millis.map(Duration::from_millis), from trash_millis;
@@ -124,14 +124,14 @@ details! {
     /// Whether share links can be created and used.
     #[schema(required)]
     links: Option<bool>, from links;
-    /// The longest lifetime of a share link.
+    /// The longest lifetime of a share link. Null if unlimited.
     #[serde(rename = "link_max_age_millis", serialize_with = "json::millis")]
     #[schema(value_type = Option<u64>, required)]
     link_max_age: Option<Duration> = max_age(link_millis_max), from link_millis_max;
     /// Whether grants to everyone are allowed. Only such a grant makes files public.
     #[schema(required)]
     public: Option<bool>, from public;
-    /// The schedule of snapshots, or `off`.
+    /// The schedule of snapshots, such as `hourly=24,daily=30`, or `off`.
     #[serde(serialize_with = "json::optional_text")]
     #[schema(value_type = Option<String>, required)]
     snapshots: Option<SnapshotSchedule>, from snapshots;
@@ -140,7 +140,7 @@ details! {
     /// Whether the bucket records a change feed.
     #[schema(required)]
     changes: Option<bool>, from changes;
-    /// The parts of the bytes in this bucket. Null if the usage is hidden.
+    /// The parts of `bucket_used_bytes`. Null if the usage is hidden.
     #[serde(rename = "bucket_usage")]
     #[schema(required)]
     usage: Option<UsageBreakdown> = usage.breakdown.map(UsageBreakdown::from);
