@@ -42,7 +42,7 @@ async fn log_in(exchange: &Exchange) -> Result<Login, Problem> {
     if let Some((outcome, _)) = cached.filter(|(_, until)| clock.now() < *until) {
         return outcome;
     }
-    let outcome = exchange.client(None).login_anonymously().await.map_err(|error| match Problem::from(error) {
+    let outcome = exchange.client(None).users().login_anonymously().await.map_err(|error| match Problem::from(error) {
         problem if problem.status == StatusCode::FORBIDDEN => {
             Problem::new(StatusCode::FORBIDDEN, ErrorCode::Denied, "anonymous access is not allowed")
         }

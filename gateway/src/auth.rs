@@ -125,7 +125,7 @@ impl Caller {
 
     async fn identify(exchange: Exchange, token: &str) -> Result<Self, Problem> {
         let client = client_with(&exchange, token)?;
-        let user = Box::pin(client.whoami()).await?;
+        let user = Box::pin(client.users().whoami()).await?;
         Ok(Self { client, account: user.id, user, exchange })
     }
 

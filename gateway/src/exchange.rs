@@ -80,7 +80,7 @@ impl Exchange {
 
     pub(crate) fn client(&self, token: Option<String>) -> Client {
         let client = self.gateway.link.read().client(token, self.address);
-        *self.id.lock() = Some(client.trace_id());
+        *self.id.lock() = Some(client.connection().trace_id());
         client
     }
 

@@ -18,7 +18,7 @@ pub(crate) fn refuse_snapshot<'a>(caller: &'a Caller, bucket: Option<&'a str>) -
     Box::pin(async move {
         if let Some(name) = bucket.filter(|name| split(name).or_else(|| split_s3(name)).is_some())
             && let Ok(top) = RemotePath::root().join(name)
-            && caller.find_bucket(name).await?.is_none()
+            && caller.buckets().find(name).await?.is_none()
             && caller.find(&top).await?.is_some()
         {
             let detail = format!("{name} is a snapshot, which is read-only");

@@ -70,14 +70,14 @@ async fn log_in(
 #[utoipa::path(get, path = "/api/v1/session", tag = "session",
     responses((status = 200, description = "The caller", body = Session)))]
 async fn get_session(caller: Caller) -> Result<Json<Session>, Problem> {
-    let single_sign_on = caller.whoami().await?.single_sign_on;
+    let single_sign_on = caller.users().whoami().await?.single_sign_on;
     Ok(Json(Session { single_sign_on, ..Session::new(&caller.exchange.gateway, caller.user) }))
 }
 
 /// Ends the login and revokes its token.
 #[utoipa::path(delete, path = "/api/v1/session", tag = "session", responses((status = 204, description = "Logged out")))]
 async fn log_out(caller: Caller) -> Result<impl IntoResponse, Problem> {
-    caller.logout(None).await?;
+    caller.users().logout(None).await?;
     Ok((StatusCode::NO_CONTENT, [(header::SET_COOKIE, session_cookie(&caller.exchange.gateway, "", 0))]))
 }
 

@@ -48,7 +48,7 @@ struct Sso {
 #[utoipa::path(get, path = "/api/v1/sso", tag = "session", security(()),
     responses((status = 200, description = "The identity provider", body = Sso)))]
 async fn get_sso(exchange: Exchange) -> Result<Json<Sso>, Problem> {
-    Ok(Json(Sso { provider: exchange.client(None).sso_provider().await? }))
+    Ok(Json(Sso { provider: exchange.client(None).sso().provider().await? }))
 }
 
 #[derive(Default, Deserialize)]
@@ -68,7 +68,7 @@ async fn begin(exchange: Exchange, headers: HeaderMap, query: Result<Query<Start
         let next = utf8_percent_encode(&next, NON_ALPHANUMERIC);
         return Redirect::to(&format!("{url}/sso/login?moved=true&next={next}")).into_response();
     }
-    match exchange.client(None).begin_sso(Some(&format!("{url}/sso/callback"))).await {
+    match exchange.client(None).sso().begin(Some(&format!("{url}/sso/callback"))).await {
         Ok(attempt) => {
             let (value, seconds) = (format!("{}~{next}", attempt.secret), attempt.expires_in.as_secs());
             redirect(&attempt.url, [set_cookie(gateway, ATTEMPT_COOKIE, &value, seconds, ATTEMPT_ATTRIBUTES)])
@@ -88,7 +88,7 @@ async fn finish(exchange: Exchange, headers: HeaderMap, query: Result<Query<SsoA
         return fail(gateway, "", "the login has expired, or began in another browser; start it again");
     };
     let next = fragment(next);
-    match exchange.client(None).answer_sso(attempt, answer).await {
+    match exchange.client(None).sso().answer(attempt, answer).await {
         // The browser withholds the strict session cookie from the page load that follows, but sends it with the
         // page's own requests.
         Ok(login) => {

@@ -31,7 +31,7 @@ pub(crate) async fn connect_through(home: &Path, network: Network) -> Result<Cli
     let seams = Seams { network, ..Seams::real() };
     let client = Client::connect(Settings { seams, ..Settings::new(profile.supernodes, profile.ca_pem) }).await?;
     match profile.token {
-        Some(token) => client.set_token(token),
+        Some(token) => client.connection().set_token(token),
         None => drop(client.login(&profile.user, &profile.password.unwrap()).await?),
     }
     Ok(client)

@@ -39,7 +39,7 @@ fn tiers_and_single_sign_on_use_no_proxy_and_follow_no_redirect() {
     assert!(refusal.contains("redirects to"), "{refusal}");
 
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let attempt = runtime.block_on(async { crate::clients::connect(&installation).await.begin_sso(None).await });
+    let attempt = runtime.block_on(async { crate::clients::connect(&installation).await.sso().begin(None).await });
     let refusal = attempt.err().map(|error| common::error::chain(&error)).unwrap_or_default();
     assert!(refusal.contains("status 307"), "{refusal}");
 

@@ -219,7 +219,7 @@ fn write_imported(client: &Client) {
 }
 
 fn check_imported(installation: &Installation, client: &Client) {
-    let mut history = block_on(client.versions(&remote(IMPORTED), None).all()).unwrap();
+    let mut history = block_on(client.versions().list(&remote(IMPORTED), None).all()).unwrap();
     history.reverse();
     assert_eq!(Vec::from_iter(history.iter().map(|it| it.imported_id.as_deref())), IMPORTED_IDS.map(Some));
     assert_eq!(history[0].modified.as_millis(), IMPORTED_MILLIS);

@@ -29,14 +29,14 @@ async fn certificates_end_with_their_machine() {
     let client = connect(&installation).await;
     let key = MachineKey { id: "1".repeat(32), secret: "2".repeat(32) };
     let address = "127.0.0.1".to_owned();
-    let invitation = client.invite(Duration::from_secs(3600), &ServerRole::ALL, "alpha").await.unwrap();
+    let invitation = client.machines().invite(Duration::from_secs(3600), &ServerRole::ALL, "alpha").await.unwrap();
     let join = JoinRequest { key: key.clone(), name: "old".into(), address: address.clone(), ..Default::default() };
-    client.join_machine(&invitation.token, &join).await.unwrap();
+    client.machines().join(&invitation.token, &join).await.unwrap();
     let certify = async |role: ServerRole, identity: &std::path::Path| {
         let public_key = tls::ensure_key(identity).unwrap();
         let certificates = vec![CertificateRequest { role, public_key, certificate: Vec::new() }];
         let report = CheckIn { key: key.clone(), address: address.clone(), certificates, ..Default::default() };
-        client.check_in(&report, None).await.unwrap()
+        client.machines().check_in(&report, None).await.unwrap()
     };
     let caller = async |role: ServerRole| {
         let identity = installation.scratch().join(role.to_string());
@@ -75,7 +75,7 @@ async fn certificates_end_with_their_machine() {
         ]
     };
     assert_eq!(refusals().await, [false; 5]);
-    client.remove_machine("old").await.unwrap();
+    client.machines().remove("old").await.unwrap();
     assert!(refusals().await[0], "the leader refuses at once");
     eventually("every refusal", async || refusals().await == [true; 5]).await;
     rules(&Caller::with_identity("the member", &[], &member)).await.unwrap();

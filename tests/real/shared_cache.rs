@@ -90,9 +90,9 @@ async fn the_shared_cache_changes_nothing_but_speed() {
         })
     });
     let grows = |what: &str, count: fn(CacheCounts) -> u64, cause: &mut dyn FnMut()| {
-        let before = count(client.cache_counts().unwrap());
+        let before = count(client.connection().cache_counts().unwrap());
         cause();
-        until(what, || count(client.cache_counts().unwrap()) > before || load.is_finished());
+        until(what, || count(client.connection().cache_counts().unwrap()) > before || load.is_finished());
         assert!(!load.is_finished(), "a read has failed while the test waited for {what}");
     };
     let is_filled = |redis: &Redis| (redis.run(&["DBSIZE"]).trim() == FILES.to_string()).then_some(());
@@ -109,7 +109,7 @@ async fn the_shared_cache_changes_nothing_but_speed() {
     is_over.store(true, Ordering::Relaxed);
     load.await.unwrap();
     client.finish_reports().await;
-    let CacheCounts { hits, misses, wrong, unavailable } = client.cache_counts().unwrap();
+    let CacheCounts { hits, misses, wrong, unavailable } = client.connection().cache_counts().unwrap();
     for (outcome, count) in [("hit", hits), ("miss", misses), ("wrong", wrong), ("unavailable", unavailable)] {
         let shown = || installation.metric_with("supernode-1", "dbfs_shared_cache_lookups_total", outcome);
         until("the metrics to show the look-ups", || shown() > 0.0);
@@ -119,7 +119,7 @@ async fn the_shared_cache_changes_nothing_but_speed() {
     // A copy has the cache key of its source.
     installation.run(["cp", "/admin/1", path(FILES).as_str()]).ok();
     assert!(read(&client, FILES).await == content(1));
-    assert_eq!(client.cache_counts().unwrap().misses, misses);
+    assert_eq!(client.connection().cache_counts().unwrap().misses, misses);
 
     // A new version has a different cache key.
     client.upload(Source::bytes(content(9)), &path(0), UploadOptions::default()).await.unwrap();

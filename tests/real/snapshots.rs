@@ -59,7 +59,7 @@ async fn take_snapshots_during_writes(client: &Client, kill: &dyn Fn()) {
         for number in 0..SNAPSHOTS {
             eventually("an update", async || updates.get() > number).await;
             let name = format!("s{number}");
-            let (created, ()) = tokio::join!(biased; client.create_snapshot("admin", Some(&name), None), async {
+            let (created, ()) = tokio::join!(biased; client.snapshots().create("admin", Some(&name), None), async {
                 if number == SNAPSHOTS / 2 {
                     tokio::task::yield_now().await;
                     kill();
@@ -83,7 +83,7 @@ async fn snapshots_are_atomic_and_free_all_space_although_leaders_die() {
     for_each(0..SMALL_FILES, async |number| store(client, &path(&format!("/admin/data/{number}")), 1).await).await;
 
     with_leader_killed(&mut installation, async |kill| take_snapshots_during_writes(client, kill).await).await;
-    assert_eq!(client.snapshots("admin").await.unwrap().snapshots.len(), SNAPSHOTS);
+    assert_eq!(client.snapshots().list("admin").await.unwrap().snapshots.len(), SNAPSHOTS);
     for number in 0..SNAPSHOTS {
         let size =
             async |name| client.stat(&path(&format!("/admin@s{number}/pair/{name}"))).await.unwrap().size().get();
@@ -93,10 +93,10 @@ async fn snapshots_are_atomic_and_free_all_space_although_leaders_die() {
 
     leave_to_snapshots(&installation, "/admin/data", DATA_BYTES);
     with_leader_killed(&mut installation, async |kill| {
-        let begun = client.begin_restore(&path("/admin@s0/data"), None).await.unwrap();
+        let begun = client.snapshots().begin_restore(&path("/admin@s0/data"), None).await.unwrap();
         kill();
         assert!(!begun.finished);
-        let restore = client.wait_for_restore(begun, |_| {}).await.unwrap();
+        let restore = client.snapshots().wait_for_restore(begun, |_| {}).await.unwrap();
         assert_eq!((restore.restored_files, restore.restored.get()), (SMALL_FILES as u64 + 1, DATA_BYTES));
     })
     .await;
@@ -108,14 +108,14 @@ async fn snapshots_are_atomic_and_free_all_space_although_leaders_die() {
     leave_to_snapshots(&installation, "/admin/data", DATA_BYTES);
     assert!(installation.run(["status"]).ok().out.contains(&format!("{} snapshots; ", SNAPSHOTS + 1)));
     with_leader_killed(&mut installation, async |kill| {
-        for snapshot in client.snapshots("admin").await.unwrap().snapshots {
-            client.delete_snapshot("admin", &snapshot.name).await.unwrap();
+        for snapshot in client.snapshots().list("admin").await.unwrap().snapshots {
+            client.snapshots().delete("admin", &snapshot.name).await.unwrap();
         }
         kill();
     })
     .await;
     eventually("all space to return", async || {
-        let report = transient(client.report().await)?;
+        let report = transient(client.monitoring().report().await)?;
         let (held, chunks) = (report.snapshots?.held_bytes, installation.status()?["clusters"][0]["chunks"].as_u64()?);
         ((report.size.get(), held, chunks) == (0, 0, 0)).then_some(())
     })

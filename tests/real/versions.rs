@@ -133,7 +133,7 @@ async fn deleted_directory_stays_in_the_history(admin: &Actor, client: &Client) 
     let deleted = admin.rows("delete -r --yes /past/d").remove(0);
     assert!(deleted["files"] == 2 && deleted["bytes"] == 6, "{deleted}");
     assert_eq!(admin.column("path", "list /past"), ["/past/d2"]);
-    let pages = client.versions_below(&"/past/d".parse().unwrap(), NonZeroU32::new(1));
+    let pages = client.versions().list_below(&"/past/d".parse().unwrap(), NonZeroU32::new(1));
     let listed: Vec<_> = pages.all().await.unwrap().into_iter().map(|row| (row.key, row.delete_marker)).collect();
     let expected = [("d/a", true), ("d/a", false), ("d/e/b", true), ("d/e/b", false)];
     assert_eq!(listed, expected.map(|(key, is_marker)| (key.to_owned(), is_marker)));

@@ -50,8 +50,8 @@ impl Connection {
     /// The buckets that the user owns. Buckets shared by other users are excluded. The bucket that is named after the
     /// user comes first.
     pub async fn own_buckets(&self) -> Result<Vec<RemotePath>, Failure> {
-        let user = if self.user.is_empty() { self.client.whoami().await?.name } else { self.user.clone() };
-        let mut buckets = self.client.list_buckets().await?;
+        let user = if self.user.is_empty() { self.client.users().whoami().await?.name } else { self.user.clone() };
+        let mut buckets = self.client.buckets().list().await?;
         buckets.retain(|bucket| bucket.owner == user);
         buckets.sort_by_key(|bucket| bucket.name != user);
         buckets.iter().map(|bucket| Ok(RemotePath::root().join(&bucket.name)?)).collect()
@@ -153,7 +153,7 @@ impl Context {
             ..Settings::new(target.supernodes.clone(), target.ca_pem.clone())
         };
         let (client, console) = (Client::connect(settings).await?, self.console.clone());
-        client.on_wait(move |reason| console.note_above_bar(reason));
+        client.connection().on_wait(move |reason| console.note_above_bar(reason));
         self.remember_supernodes(&client, target);
         Ok(client)
     }
@@ -236,7 +236,7 @@ impl Context {
         if profile.data_dir.is_some() || !self.options.endpoints.is_empty() {
             return;
         }
-        let has_home = client.home().is_some();
+        let has_home = client.connection().home().is_some();
         let save = Arc::new(move |mut known: Vec<String>| {
             known.truncate(SUPERNODES_MAX);
             if known.iter().all(|address| profile.supernodes.contains(address)) {
@@ -254,8 +254,8 @@ impl Context {
             // If the write fails, the old addresses remain usable.
             let _ = store.update(change);
         });
-        save(client.supernodes());
-        client.on_new_supernodes(move |known| {
+        save(client.connection().supernodes());
+        client.connection().on_new_supernodes(move |known| {
             let save = Arc::clone(&save);
             tokio::task::spawn_blocking(move || save(known));
         });
@@ -293,7 +293,7 @@ impl Context {
         }
         // The wall clock is only a hint; the server decides whether the token is valid. For example, the token is
         // invalid if a new installation was set up at the same addresses.
-        match client.whoami().await {
+        match client.users().whoami().await {
             Ok(_) => Ok(false),
             Err(error) if error.is_denied() => Ok(true),
             Err(error) => Err(error.into()),

@@ -65,7 +65,7 @@ impl Context {
                 && stored.token != known.token
                 && stored.ca_pem == known.ca_pem
             {
-                connection.client.set_token(token.clone());
+                connection.client.connection().set_token(token.clone());
                 renewal = halfway_to(stored.token_expires);
                 *known = stored;
             }

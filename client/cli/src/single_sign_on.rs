@@ -33,7 +33,7 @@ pub(crate) async fn log_in(context: &Context, client: &Client, flow: Option<Flow
 
 /// Only the user sees whether the provider accepts the gateway's redirect URI, so the user can change the flow.
 async fn prefer_browser_flow(context: &Context, client: &Client) -> Result<Login, Failure> {
-    match client.begin_sso_with_login_code().await {
+    match client.sso().begin_with_login_code().await {
         Ok(attempt) => {
             let question = "Login code (or only Enter, to use the device flow): ";
             if let Some(login) = redeem_code(context, client, &attempt, question).await? {
@@ -50,17 +50,17 @@ async fn prefer_browser_flow(context: &Context, client: &Client) -> Result<Login
 
 /// A script may be unable to pass a code, and the device flow needs no input.
 async fn prefer_device_flow(context: &Context, client: &Client) -> Result<Login, Failure> {
-    let refusal = match client.begin_sso(None).await {
+    let refusal = match client.sso().begin(None).await {
         Ok(attempt) => return wait_for_confirmation(context, client, attempt).await,
         Err(error) if error.error_code() == ErrorCode::SsoProvider => device_failure(error),
         Err(error) => return Err(error.into()),
     };
-    let Ok(attempt) = client.begin_sso_with_login_code().await else { return Err(refusal) };
+    let Ok(attempt) = client.sso().begin_with_login_code().await else { return Err(refusal) };
     redeem_code(context, client, &attempt, "").await?.ok_or(refusal)
 }
 
 async fn run_browser_flow(context: &Context, client: &Client) -> Result<Login, Failure> {
-    let attempt = client.begin_sso_with_login_code().await?;
+    let attempt = client.sso().begin_with_login_code().await?;
     let login = redeem_code(context, client, &attempt, "Login code: ").await?;
     login.ok_or_else(|| Failure::usage("no login code was entered").hint("--sso-flow device needs no input"))
 }
@@ -79,7 +79,7 @@ async fn redeem_code(
         return Err(Failure::of(ErrorCode::Sso, "the login has expired"));
     };
     let Some(answer) = answer? else { return Ok(None) };
-    Ok(Some(client.answer_sso(&attempt.secret, answer).await?))
+    Ok(Some(client.sso().answer(&attempt.secret, answer).await?))
 }
 
 /// On a terminal, asks again after an incomplete code. Blocks.
@@ -101,7 +101,7 @@ fn read_code(console: &Console, question: &str) -> Result<Option<SsoAnswer>, Fai
 }
 
 async fn run_device_flow(context: &Context, client: &Client) -> Result<Login, Failure> {
-    let attempt = client.begin_sso(None).await.map_err(device_failure)?;
+    let attempt = client.sso().begin(None).await.map_err(device_failure)?;
     wait_for_confirmation(context, client, attempt).await
 }
 
@@ -111,7 +111,7 @@ async fn wait_for_confirmation(context: &Context, client: &Client, attempt: SsoA
     let code = console.name(&attempt.user_code);
     console.message(&format!("to log in, open {url} and enter or confirm the code {code}"));
     let warn = |reason: &str| console.warn(&format!("{reason}; still waiting"));
-    client.wait_for_sso(attempt, warn).await.map_err(device_failure)
+    client.sso().wait_for(attempt, warn).await.map_err(device_failure)
 }
 
 fn device_failure(error: client::Error) -> Failure {

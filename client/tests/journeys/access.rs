@@ -33,12 +33,16 @@ async fn rejected_token_of_a_key_is_renewed_once_for_concurrent_calls() {
     for (code, logins) in [("E_UNAUTHENTICATED", 2), ("E_TOKEN_REVOKED", 3)] {
         deny(&fake, "whoami", code);
         deny(&fake, "list users", code);
-        tokio::try_join!(client.whoami(), client.list_users()).unwrap();
+        tokio::try_join!(client.users().whoami(), client.users().list()).unwrap();
         assert_eq!(fake.world.count("key login"), logins);
     }
     client.login("me", "secret").await.unwrap();
     deny(&fake, "whoami", "E_TOKEN_REVOKED");
-    assert_eq!(client.whoami().await.unwrap_err().code(), "E_TOKEN_REVOKED", "a password login replaces the key");
+    assert_eq!(
+        client.users().whoami().await.unwrap_err().code(),
+        "E_TOKEN_REVOKED",
+        "a password login replaces the key"
+    );
 }
 
 #[tokio::test]

@@ -117,9 +117,9 @@ async fn forget_upload_fails_with_a_revoked_token() {
     let state = interrupt_upload(&fake, &client, &content(12 * CHUNK, 13)).await;
     let refusal = RpcError::new(Kind::Denied, "E_TOKEN_REVOKED", "as the test asked");
     fake.world.inject("open upload", Fault::Refuse(refusal));
-    let error = client.forget_upload(&state).await.unwrap_err();
+    let error = client.uploads().forget(&state).await.unwrap_err();
     assert_eq!(error.code(), "E_TOKEN_REVOKED", "{error:?}");
-    client.forget_upload(&state).await.unwrap();
+    client.uploads().forget(&state).await.unwrap();
 }
 
 /// An earlier call published the upload, and a later call can still learn that outcome.
@@ -177,7 +177,7 @@ async fn receipts_of_another_session_are_not_used() {
     // Simulates servers that were reinstalled and do not know the key.
     state.key = client.upload_key().await.unwrap();
     let source = Source::bytes(bytes.clone());
-    let receipt = client.resume_upload(&state, source, UploadOptions::default()).await.unwrap().receipt;
+    let receipt = client.uploads().resume(&state, source, UploadOptions::default()).await.unwrap().receipt;
     assert_eq!((receipt.chunks_sent, receipt.digest), (12, digest(&bytes)));
 }
 
@@ -190,7 +190,7 @@ async fn chunks_of_an_earlier_run_that_are_lost_are_sent_again() {
     let state = interrupt_upload(&fake, &client, &bytes).await;
     fake.world.state().wipe_before_seal.push_back(vec![0]);
     let source = Source::bytes(bytes.clone());
-    let receipt = client.resume_upload(&state, source, UploadOptions::default()).await.unwrap().receipt;
+    let receipt = client.uploads().resume(&state, source, UploadOptions::default()).await.unwrap().receipt;
     assert_eq!(receipt.digest, digest(&bytes));
     let file = fake.world.state().files["/me/f"].clone();
     for receipt in &file.receipts {

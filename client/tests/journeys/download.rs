@@ -518,14 +518,14 @@ async fn new_part_file_is_not_mistaken_for_downloaded_zeros() {
 #[tokio::test]
 async fn placement_shows_every_copy() {
     let (_fake, client, _) = with_file(3, 5 * CHUNK).await;
-    let placement = client.placement(&path("/me/f"), None).await.unwrap();
+    let placement = client.files().placement(&path("/me/f"), None).await.unwrap();
     assert_eq!(placement.chunks.len(), 5);
     assert_eq!(placement.chunk_size.get(), CHUNK as u64);
     for chunk in &placement.chunks {
         assert_eq!(chunk.copies.len(), 2);
         assert!(chunk.copies[0].node != chunk.copies[1].node);
     }
-    let error = client.placement(&path("/me"), None).await.unwrap_err();
+    let error = client.files().placement(&path("/me"), None).await.unwrap_err();
     assert_eq!(error.code(), "E_NOT_A_FILE");
 }
 
@@ -539,7 +539,7 @@ async fn missing_file_is_not_found() {
 #[tokio::test]
 async fn every_read_of_a_chunk_prefers_the_same_copy() {
     let (fake, client, _) = with_file(2, 24 * CHUNK).await;
-    let chunks = client.placement(&path("/me/f"), None).await.unwrap().chunks;
+    let chunks = client.files().placement(&path("/me/f"), None).await.unwrap().chunks;
     let position = |attempt, node| proto::bulk::ranking::position(attempt, common::ids::NodeId::new(node));
     let of_first = chunks.iter().filter(|chunk| position(chunk.attempt, 1) < position(chunk.attempt, 2));
     let expected: Vec<u32> = of_first.map(|chunk| chunk.index).collect();

@@ -86,7 +86,7 @@ async fn draft_ends_when_it_is_empty_aborted_or_dropped() {
     assert_published(&client, open(&client).await.finish(0, &none, None).await, &[]).await;
 
     let aborted = open(&client).await;
-    client.abort_upload(aborted.id()).await.unwrap();
+    client.uploads().abort(aborted.id()).await.unwrap();
     assert!(aborted.store(0, vec![Bytes::from("a")]).await.unwrap_err().is_upload_over() && aborted.is_over());
     assert!(matches!(aborted.finish(1, &none, None).await, Err(Error::UploadFailed { .. })));
 

@@ -29,7 +29,7 @@ impl Coded {
         fake.world.state().chunk_bytes = 8 << 20;
         let client = fake.client().await;
         client.upload(Source::bytes(bytes.clone()), &path("/me/f"), Default::default()).await.unwrap();
-        let placed = client.placement(&path("/me/f"), None).await.unwrap().chunks;
+        let placed = client.files().placement(&path("/me/f"), None).await.unwrap().chunks;
         for (placed, chunk) in placed.iter().zip(bytes.chunks(8 * MIB)) {
             let mut rows = Vec::new();
             for row in (Layout { code, length: chunk.len() as u64 }).rows() {
@@ -127,7 +127,7 @@ async fn decoding_node_serves_if_the_direct_read_fails() {
 #[tokio::test]
 async fn placement_lists_fragments_and_no_decoding_node() {
     let coded = Coded::start(300_001).await;
-    let placement = coded.client.placement(&path("/me/f"), None).await.unwrap();
+    let placement = coded.client.files().placement(&path("/me/f"), None).await.unwrap();
     let chunk = &placement.chunks[0];
     assert_eq!(chunk.copies, []);
     assert_eq!(chunk.erasure.unwrap().to_string(), "4+2");

@@ -31,7 +31,7 @@ async fn one_address_is_enough_and_redirects_are_remembered() {
     let fake = Fake::start(3, 3).await;
     fake.world.state().names_leader = 2;
     let client = fake.client().await;
-    assert_eq!(client.supernodes().len(), 3);
+    assert_eq!(client.connection().supernodes().len(), 3);
     client.make_directory(&path("/me/a"), Default::default()).await.unwrap();
     client.make_directory(&path("/me/b"), Default::default()).await.unwrap();
     // The reply to `hello` named the leader, so no call was redirected.
@@ -81,10 +81,10 @@ async fn with_advancing_clock<T>(time: &ManualTime, step: Duration, call: impl F
 async fn client_fails_over_immediately_from_a_stopped_supernode() {
     let fake = Fake::start(3, 3).await;
     let (client, time) = client_on_manual_time(&fake).await;
-    client.whoami().await.unwrap();
+    client.users().whoami().await.unwrap();
     fake.stop_supernode(0);
     fake.world.state().names_leader = 1;
-    without_delay(&time, client.whoami()).await.unwrap();
+    without_delay(&time, client.users().whoami()).await.unwrap();
     without_delay(&time, client.make_directory(&path("/me/a"), Default::default())).await.unwrap();
 }
 
@@ -97,7 +97,7 @@ async fn a_silent_supernode_costs_less_than_two_seconds() {
         eventually("the first attempt", async || fake.world.count("whoami") > 0).await;
         time.advance(Duration::from_millis(1_999));
     };
-    let (answer, ()) = tokio::join!(without_delay(&time, client.whoami()), advance);
+    let (answer, ()) = tokio::join!(without_delay(&time, client.users().whoami()), advance);
     answer.unwrap();
 }
 
@@ -136,17 +136,17 @@ async fn calls_to_a_group_without_a_quorum_share_one_deadline() {
             }
         }
         let step = Duration::from_millis(100);
-        assert!(with_advancing_clock(&time, step, client.whoami()).await.unwrap_err().kind().is_passing());
+        assert!(with_advancing_clock(&time, step, client.users().whoami()).await.unwrap_err().kind().is_passing());
         // A call gives up early if its next wait would end after the deadline.
         time.advance(limit);
         // The clock must advance only in the case where attempts get no answer.
         let step = if matches!(fault, Fault::Silence(_)) { step } else { Duration::ZERO };
         assert!(with_advancing_clock(&time, step, client.stat(&path("/me/x"))).await.unwrap_err().kind().is_passing());
-        assert!(with_advancing_clock(&time, step, client.list_users()).await.unwrap_err().kind().is_passing());
+        assert!(with_advancing_clock(&time, step, client.users().list()).await.unwrap_err().kind().is_passing());
         // The calls share one deadline, so the later ones do not retry.
         assert!(fake.world.count("stat") <= 1 && fake.world.count("list users") <= 1);
         // Calls that a single member can answer still succeed.
-        without_delay(&time, client.status()).await.unwrap();
+        without_delay(&time, client.monitoring().status()).await.unwrap();
     }
 }
 
@@ -173,7 +173,7 @@ async fn busy_server_is_retried_after_its_requested_delay() {
     fake.world.inject("whoami", Fault::Refuse(busy));
     let clock = Clock::real();
     let begun = clock.now();
-    client.whoami().await.unwrap();
+    client.users().whoami().await.unwrap();
     assert!(clock.now().since(begun) >= wait);
 }
 
@@ -278,21 +278,21 @@ async fn every_change_whose_answer_was_lost_is_done_once() {
     }
     client.make_directory(&path("/me/d"), Default::default()).await.unwrap();
     let user = NewUser { name: "ann".to_owned(), password: "good enough".to_owned(), role: Role::User, quota: None };
-    assert_eq!(client.create_user(user.clone()).await.unwrap().name, "ann");
-    assert_eq!(client.create_user(user).await.unwrap_err().kind(), Kind::Conflict);
-    client.set_password(None, "good enough").await.unwrap();
-    client.set_user_enabled("ann", false).await.unwrap();
-    assert_eq!(client.set_quota("ann", Some(ByteCount::mib(1))).await.unwrap().quota, Some(ByteCount::mib(1)));
+    assert_eq!(client.users().add(user.clone()).await.unwrap().name, "ann");
+    assert_eq!(client.users().add(user).await.unwrap_err().kind(), Kind::Conflict);
+    client.users().set_password(None, "good enough").await.unwrap();
+    client.users().set_enabled("ann", false).await.unwrap();
+    assert_eq!(client.users().set_quota("ann", Some(ByteCount::mib(1))).await.unwrap().quota, Some(ByteCount::mib(1)));
     let config = BucketConfig { copies: Some(3), ..BucketConfig::default() };
-    assert_eq!(client.update_bucket("ann", config).await.unwrap().copies, 3);
+    assert_eq!(client.buckets().update("ann", config).await.unwrap().copies, 3);
     client.delete(&path("/me/a"), DeleteOptions::default()).await.unwrap();
-    let item = client.trash(&path("/me")).all().await.unwrap().remove(0);
-    let restored = client.restore(item.id, Some(&path("/me/b"))).await.unwrap();
+    let item = client.trash().list(&path("/me")).all().await.unwrap().remove(0);
+    let restored = client.trash().restore(item.id, Some(&path("/me/b"))).await.unwrap();
     assert_eq!(restored.path.as_str(), "/me/b");
-    client.retire_cluster("alpha").await.unwrap();
+    client.clusters().retire("alpha").await.unwrap();
     let pause = SetRepairRequest { cluster: "alpha".to_owned(), paused: Some(true), ..SetRepairRequest::default() };
     client.clusters().set_repair(pause).await.unwrap();
-    client.order_node("alpha", NodeId::new(2), NodeOrder::Drain(None), false).await.unwrap();
+    client.clusters().order_node("alpha", NodeId::new(2), NodeOrder::Drain(None), false).await.unwrap();
     for call in calls {
         assert!(fake.world.count(call) >= 2, "{call}");
     }
@@ -302,8 +302,8 @@ async fn every_change_whose_answer_was_lost_is_done_once() {
 async fn client_returns_the_user_list_and_status() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
-    assert_eq!(client.list_users().await.unwrap()[0].name, "me");
-    assert_eq!(client.status().await.unwrap().names.leader.as_deref(), Some("supernode-1"));
+    assert_eq!(client.users().list().await.unwrap()[0].name, "me");
+    assert_eq!(client.monitoring().status().await.unwrap().names.leader.as_deref(), Some("supernode-1"));
 }
 
 #[tokio::test]
@@ -311,9 +311,9 @@ async fn lists_of_users_and_buckets_include_every_page() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     let user = NewUser { name: "you".to_owned(), password: "a long secret".to_owned(), role: Role::User, quota: None };
-    client.create_user(user).await.unwrap();
-    let users = client.list_users().await.unwrap();
+    client.users().add(user).await.unwrap();
+    let users = client.users().list().await.unwrap();
     assert_eq!(Vec::from_iter(users.iter().map(|user| user.name.as_str())), ["me", "you"]);
-    assert_eq!(client.list_buckets().await.unwrap().len(), 2);
+    assert_eq!(client.buckets().list().await.unwrap().len(), 2);
     assert_eq!(fake.world.count("list bucket configs"), 2);
 }

@@ -120,7 +120,7 @@ async fn file_and_range_have_the_patches_and_resuming_reuses_unpatched_chunks() 
     assert!(bytes == setup.bytes && !report.digest_verified);
     assert_eq!(report.resumed.get(), 2 * CHUNK as u64);
     assert_eq!(options.progress.now().bytes_done, bytes.len() as u64);
-    assert_eq!(setup.client.placement(&path(PATH), None).await.unwrap().chunks.len(), 8);
+    assert_eq!(setup.client.files().placement(&path(PATH), None).await.unwrap().chunks.len(), 8);
 }
 
 #[tokio::test]

@@ -43,6 +43,6 @@ async fn reserved_key_and_resumable_purpose_are_refused() {
     let mut options = ChunkedOptions::new(Some(4), 1 << 20);
     options.resumable = true;
     options.purpose = Some(Box::new(object()));
-    assert!(client.open_chunked_upload(&target, options).await.is_err());
+    assert!(client.uploads().open_chunked(&target, options).await.is_err());
     assert!(fake.world.state().uploads.is_empty());
 }

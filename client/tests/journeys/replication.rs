@@ -181,7 +181,7 @@ async fn sync_upload_waits_past_the_timeout_and_reports_only_confirmed_clusters(
     fake.world.state().cluster_policy = Some(ClusterPolicy { clusters: 2, sync: true });
     fake.world.state().publish_after_asked = 3;
     let source = Source::bytes(content(10, 1));
-    let details = client.upload_with_details(source, &path("/me/f"), Default::default()).await.unwrap();
+    let details = client.uploads().send(source, &path("/me/f"), Default::default()).await.unwrap();
     // The fake publishes the file in one cluster, as the supernodes do if the policy changes during the upload.
     assert_eq!((details.cluster_ack, details.clusters), (Some(ClusterAck::Async), vec!["alpha".to_owned()]));
 }

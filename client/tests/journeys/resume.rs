@@ -176,11 +176,12 @@ async fn sealed_upload_resumes_only_with_the_same_content() {
     fake.world.state().publish_after_asked = 0;
     let state = checkpoint.current().unwrap();
     bytes[9] ^= 1;
-    let other = client.resume_upload(&state, Source::bytes(bytes.clone()), UploadOptions::default()).await.unwrap_err();
+    let other =
+        client.uploads().resume(&state, Source::bytes(bytes.clone()), UploadOptions::default()).await.unwrap_err();
     assert_eq!(other.code(), "E_NOT_RESUMABLE", "{other:?}");
     bytes[9] ^= 1;
     let receipt =
-        client.resume_upload(&state, Source::bytes(bytes.clone()), UploadOptions::default()).await.unwrap().receipt;
+        client.uploads().resume(&state, Source::bytes(bytes.clone()), UploadOptions::default()).await.unwrap().receipt;
     assert_eq!(receipt.digest, digest(&bytes));
     assert!(receipt.already_published);
 }

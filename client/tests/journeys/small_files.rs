@@ -117,7 +117,7 @@ async fn client_waits_for_an_election_only_after_it_has_made_progress() {
 
     client.login("me", "secret").await.unwrap();
     fake.world.inject("whoami", election());
-    client.whoami().await.unwrap();
+    client.users().whoami().await.unwrap();
     for name in ["/me/f", "/me/g"] {
         fake.world.inject("put files", election());
         put(&client, name, b"x", UploadOptions::default()).await.unwrap();

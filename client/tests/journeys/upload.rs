@@ -585,11 +585,11 @@ async fn interrupted_upload_resumes_with_the_missing_chunks() {
     let state: ResumeState = serde_json::from_str(&text).unwrap();
     let known = state.receipts.len() as u32;
     let receipt =
-        client.resume_upload(&state, Source::bytes(bytes.clone()), UploadOptions::default()).await.unwrap().receipt;
+        client.uploads().resume(&state, Source::bytes(bytes.clone()), UploadOptions::default()).await.unwrap().receipt;
     assert_eq!(receipt.chunks_sent, 12 - known);
     assert_eq!(receipt.digest, digest(&bytes));
     assert_eq!(stored_content(&fake, "/me/f").unwrap(), bytes);
-    let again = client.resume_upload(&state, Source::bytes(bytes), UploadOptions::default()).await.unwrap().receipt;
+    let again = client.uploads().resume(&state, Source::bytes(bytes), UploadOptions::default()).await.unwrap().receipt;
     assert!(again.already_published);
 }
 
@@ -614,7 +614,7 @@ async fn resumed_upload_sends_only_changed_chunks() {
     bytes[CHUNK + 1] ^= 1;
     let state = checkpoint.current().unwrap();
     let source = Source::stream(std::io::Cursor::new(bytes.clone()));
-    let receipt = client.resume_upload(&state, source, UploadOptions::default()).await.unwrap().receipt;
+    let receipt = client.uploads().resume(&state, source, UploadOptions::default()).await.unwrap().receipt;
     assert_eq!(receipt.chunks_sent, 1);
     assert_eq!(stored_content(&fake, "/me/f").unwrap(), bytes);
 }
@@ -628,7 +628,7 @@ async fn an_aborted_upload_cannot_be_resumed() {
     fake.world.inject("seal", fatal_refusal("seal"));
     put(&client, b"x", options).await.unwrap_err();
     let state = checkpoint.current().unwrap();
-    let error = client.resume_upload(&state, Source::bytes("x"), UploadOptions::default()).await.unwrap_err();
+    let error = client.uploads().resume(&state, Source::bytes("x"), UploadOptions::default()).await.unwrap_err();
     assert_eq!(error.code(), "E_NOT_RESUMABLE");
 }
 
@@ -637,7 +637,7 @@ async fn aborting_a_published_upload_is_refused() {
     let fake = Fake::start(1, 3).await;
     let client = fake.client().await;
     let receipt = put(&client, b"x", UploadOptions::default()).await.unwrap();
-    let error = client.abort_upload(receipt.upload).await.unwrap_err();
+    let error = client.uploads().abort(receipt.upload).await.unwrap_err();
     assert_eq!(error.code(), "E_PUBLISHED");
 }
 

@@ -98,7 +98,7 @@ impl Staged {
             let mut options = ChunkedOptions::new(Some(size), chunk_bytes(size));
             options.metadata = target.metadata;
             options.purpose = Some(target.purpose);
-            let mut upload = Box::new(session.client.open_chunked_upload(&target.path, options).await?);
+            let mut upload = Box::new(session.client.uploads().open_chunked(&target.path, options).await?);
             session.open_uploads.lock().insert(upload.id());
             if let Err(error) = Box::pin(send_chunks(&mut reader, &mut upload)).await {
                 abort(session, upload.id()).await;
@@ -205,6 +205,6 @@ pub(super) async fn abort_open_uploads(session: &Session) {
 
 async fn abort(session: &Session, upload: UploadId) {
     // If the abort fails, the upload expires.
-    let _ = Box::pin(session.client.abort_upload(upload)).await;
+    let _ = Box::pin(session.client.uploads().abort(upload)).await;
     session.open_uploads.lock().remove(&upload);
 }

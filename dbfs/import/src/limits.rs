@@ -35,8 +35,8 @@ impl Limits {
             has_object_lock: plan.will_have_object_lock(),
             ..Self::default()
         };
-        let Some(details) = client.find_bucket(bucket).await? else {
-            let owner = client.whoami().await?;
+        let Some(details) = client.buckets().find(bucket).await? else {
+            let owner = client.users().whoami().await?;
             return Ok(Self { free_bytes: free(owner.quota, owner.used), ..planned });
         };
         let request = GetBucketSettingsRequest { bucket: bucket.to_owned(), with_encryption: true, with_rules: false };

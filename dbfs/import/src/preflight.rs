@@ -15,7 +15,7 @@ use super::report::Report;
 const PROBES_MAX: usize = 20;
 
 pub(super) async fn require_administrator(connection: &Connection) -> Result<(), Failure> {
-    if connection.access_key_id.is_some() || connection.client.whoami().await?.role != Role::Admin {
+    if connection.access_key_id.is_some() || connection.client.users().whoami().await?.role != Role::Admin {
         let message = "only an administrator can import, because an import sets past times and version ids";
         let hint = "log in as an administrator with `dbfs login`; an access key is not sufficient";
         return Err(Failure::new(Exit::Denied, ErrorCode::Denied, message).hint(hint));

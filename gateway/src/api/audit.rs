@@ -56,7 +56,7 @@ pub(super) async fn read_audit(
     let limit = parse_limit(query.limit)?.get() as usize;
     let last = match query.page_token.filter(|token| !token.is_empty()) {
         Some(token) => token.parse().map_err(|_| Problem::invalid("the page token is not from the audit log"))?,
-        None => caller.last_audit_sequence().await?,
+        None => caller.audit().last_sequence().await?,
     };
     read_backward(&caller, &filter, last, limit).await.map(Json)
 }
@@ -70,7 +70,7 @@ async fn read_backward(
     let (mut records, mut window) = (Vec::new(), limit as u64);
     for _ in 0..SCANS_MAX {
         let after = last.saturating_sub(window);
-        let scan = client.read_audit(filter, after).await?;
+        let scan = client.audit().read(filter, after).await?;
         if scan.more && scan.position < last {
             window = window.div_ceil(2);
             continue;

@@ -142,7 +142,7 @@ fn check(config: BucketConfig) -> Result<BucketConfig, Problem> {
 #[utoipa::path(get, path = "/api/v1/buckets", tag = "buckets",
     responses((status = OK, description = "The buckets", body = Page<BucketDetails>)))]
 pub(super) async fn list_buckets(caller: Caller) -> Result<Json<Page<BucketDetails>>, Problem> {
-    Ok(Json(Page::new(caller.list_buckets().await?, None)))
+    Ok(Json(Page::new(caller.buckets().list().await?, None)))
 }
 
 /// Creates a bucket.
@@ -154,7 +154,7 @@ pub(super) async fn create_bucket(
 ) -> Result<(StatusCode, Json<BucketDetails>), Problem> {
     let name = new.name.clone();
     let config = parse_settings(new.into())?;
-    Ok((StatusCode::CREATED, Json(caller.configure_bucket(&name, &config, ConfigureMode::Create).await?)))
+    Ok((StatusCode::CREATED, Json(caller.buckets().configure(&name, &config, ConfigureMode::Create).await?)))
 }
 
 /// Changes a bucket. The settings of the history, the trash, snapshots, the change feed, links and public access need
@@ -172,7 +172,7 @@ pub(super) async fn change_bucket(
         return Err(Problem::invalid("the request has no field to change"));
     }
     refuse_snapshot(&caller, Some(&name)).await?;
-    Ok(Json(caller.configure_bucket(&name, &config, ConfigureMode::Change).await?))
+    Ok(Json(caller.buckets().configure(&name, &config, ConfigureMode::Change).await?))
 }
 
 /// Deletes a bucket and its grants. The bucket must have no files, trash, history or snapshots.
@@ -181,6 +181,6 @@ pub(super) async fn change_bucket(
     responses((status = NO_CONTENT, description = "The bucket is deleted")))]
 pub(super) async fn delete_bucket(caller: Caller, Path(name): Path<String>) -> Result<StatusCode, Problem> {
     refuse_snapshot(&caller, Some(&name)).await?;
-    caller.delete_bucket(&name).await?;
+    caller.buckets().delete(&name).await?;
     Ok(StatusCode::NO_CONTENT)
 }

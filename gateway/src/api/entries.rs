@@ -71,7 +71,7 @@ pub(super) async fn list_directory(
     });
     further.descending = query.descending.unwrap_or_default();
     further.details = query.details.unwrap_or_default();
-    let pages = caller.browse(&parse_path_or_root(query.path.as_deref())?, options, further);
+    let pages = caller.files().browse(&parse_path_or_root(query.path.as_deref())?, options, further);
     Page::fetch(pages, query.page_token).await.map(Json)
 }
 
@@ -131,7 +131,7 @@ pub(super) async fn search_files(
     further.details = query.details.unwrap_or_default();
     further.mtime_after_millis = query.mtime_after_millis;
     further.mtime_before_millis = query.mtime_before_millis;
-    let pages = caller.search_with(&parse_path_or_root(query.path.as_deref())?, criteria, further);
+    let pages = caller.files().search_with(&parse_path_or_root(query.path.as_deref())?, criteria, further);
     Page::fetch(pages, query.page_token).await.map(Json)
 }
 
@@ -150,7 +150,7 @@ pub(super) struct StatQuery {
 pub(super) async fn stat_entry(caller: Caller, Query(query): Query<StatQuery>) -> Result<Json<Entry>, Problem> {
     let path = parse_path(&query.path)?;
     Ok(Json(match query.details {
-        Some(true) => caller.stat_with_details(&path).await?,
+        Some(true) => caller.files().stat_with_details(&path).await?,
         _ => caller.stat(&path).await?,
     }))
 }

@@ -40,5 +40,5 @@ pub(super) async fn forecast_removal(
 ) -> Result<Json<Forecast>, Problem> {
     let mut removal = Removal::by_writing(query.files.unwrap_or(0), query.bytes.unwrap_or(0));
     removal.several |= query.several;
-    Ok(Json(Forecast { fate: caller.forecast(&parse_path(&query.path)?, removal).await? }))
+    Ok(Json(Forecast { fate: caller.files().forecast(&parse_path(&query.path)?, removal).await? }))
 }

@@ -31,9 +31,9 @@ pub(super) struct GrantQuery {
 pub(super) async fn list_grants(caller: Caller, Query(query): Query<GrantQuery>) -> Result<Json<Page<Grant>>, Problem> {
     let path = parse_path_or_root(query.path.as_deref())?;
     let pages = match (query.everyone.unwrap_or_default(), query.held.unwrap_or_default()) {
-        (false, false) => caller.list_grants(&path),
-        (true, false) => caller.list_public_grants(&path),
-        (false, true) => caller.list_held_grants(&path),
+        (false, false) => caller.grants().list(&path),
+        (true, false) => caller.grants().list_public(&path),
+        (false, true) => caller.grants().list_held(&path),
         (true, true) => return Err(Problem::invalid("choose either `everyone` or `held`")),
     };
     Page::fetch(pages, query.page_token).await.map(Json)
@@ -75,14 +75,14 @@ pub(super) async fn change_grant(caller: Caller, Json(change): Json<GrantChange>
     let (path, add, remove) = (parse_path(&change.path)?, Right::join(&change.add), Right::join(&change.remove));
     let kind = match (change.share, change.paused) {
         (None, false) => {
-            return Ok(Json(Changed { changed: caller.change_grant(&path, &grantee, add, remove).await? }));
+            return Ok(Json(Changed { changed: caller.grants().change(&path, &grantee, add, remove).await? }));
         }
         (Some(false), false) => GrantKind::Path,
         (Some(true), false) => GrantKind::Share,
         (Some(true), true) => GrantKind::PausedShare,
         (None | Some(false), true) => return Err(Problem::invalid("`paused` needs `share`")),
     };
-    Ok(Json(Changed { changed: caller.change_grant_of_kind(kind, &path, &grantee, add, remove).await? }))
+    Ok(Json(Changed { changed: caller.grants().change_of_kind(kind, &path, &grantee, add, remove).await? }))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -102,5 +102,5 @@ pub(super) async fn explain_rights(
     Query(query): Query<ExplainQuery>,
 ) -> Result<Json<Explanation>, Problem> {
     let path = parse_path(&query.path)?;
-    Ok(Json(caller.explain_rights(&path, parse_user(query.user.as_deref())?).await?))
+    Ok(Json(caller.grants().explain_rights(&path, parse_user(query.user.as_deref())?).await?))
 }

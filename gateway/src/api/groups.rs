@@ -27,7 +27,7 @@ pub(super) async fn list_groups(
     caller: Caller,
     Query(query): Query<GroupsQuery>,
 ) -> Result<Json<Page<Group>>, Problem> {
-    Page::fetch(caller.list_groups(query.name.as_deref()), query.page_token).await.map(Json)
+    Page::fetch(caller.groups().list(query.name.as_deref()), query.page_token).await.map(Json)
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -44,7 +44,7 @@ pub(super) async fn create_group(
     caller: Caller,
     Json(new): Json<NewGroup>,
 ) -> Result<(StatusCode, Json<Group>), Problem> {
-    caller.create_group(&new.name).await?;
+    caller.groups().create(&new.name).await?;
     Ok((StatusCode::CREATED, Json(Group { name: new.name, members: Vec::new() })))
 }
 
@@ -68,7 +68,7 @@ pub(super) async fn change_members(
     Path(name): Path<String>,
     Json(change): Json<MembersChange>,
 ) -> Result<Json<Changed>, Problem> {
-    Ok(Json(Changed { changed: caller.change_members(&name, &change.add, &change.remove).await? }))
+    Ok(Json(Changed { changed: caller.groups().change_members(&name, &change.add, &change.remove).await? }))
 }
 
 /// Deletes a group and its grants (admin).
@@ -76,6 +76,6 @@ pub(super) async fn change_members(
     params(("name" = String, Path, example = "guests")),
     responses((status = NO_CONTENT, description = "The group is deleted")))]
 pub(super) async fn delete_group(caller: Caller, Path(name): Path<String>) -> Result<StatusCode, Problem> {
-    caller.delete_group(&name).await?;
+    caller.groups().delete(&name).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -19,7 +19,7 @@ pub(super) async fn get_history_settings(
     caller: Caller,
     Path(name): Path<String>,
 ) -> Result<Json<HistorySettings>, Problem> {
-    Ok(Json(caller.history_settings(&name).await?))
+    Ok(Json(caller.versions().history_settings(&name).await?))
 }
 
 /// Absent fields stay unchanged. Null removes a limit. A bucket that has had versioning takes `off` as `suspended`.
@@ -55,9 +55,9 @@ pub(super) async fn change_history_settings(
     }
     check_limits(&config)?;
     // This route answers 403 to a caller without a right in the bucket, where the change itself would answer 404.
-    caller.history_settings(&name).await?;
+    caller.versions().history_settings(&name).await?;
     refuse_snapshot(&caller, Some(&name)).await?;
-    Ok(Json(caller.configure_bucket(&name, &config, ConfigureMode::Change).await?.history()))
+    Ok(Json(caller.buckets().configure(&name, &config, ConfigureMode::Change).await?.history()))
 }
 
 pub(super) fn check_limits(config: &BucketConfig) -> Result<(), Problem> {

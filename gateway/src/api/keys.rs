@@ -20,7 +20,7 @@ pub(super) async fn list_keys(
     caller: Caller,
     Query(query): Query<UserQuery>,
 ) -> Result<Json<Page<AccessKey>>, Problem> {
-    Ok(Json(Page::new(caller.list_keys(parse_user(query.user.as_deref())?).await?, None)))
+    Ok(Json(Page::new(caller.keys().list(parse_user(query.user.as_deref())?).await?, None)))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -69,7 +69,7 @@ pub(super) async fn create_key(
         (None, None) => None,
         _ => return Err(Problem::invalid("give both access_key_id and secret_access_key, or neither")),
     };
-    let created = caller.create_key(key).await?;
+    let created = caller.keys().create(key).await?;
     let status = if created.existed { StatusCode::OK } else { StatusCode::CREATED };
     let secret_access_key = created.credentials.secret().to_owned();
     Ok((status, Json(CreatedKey { key: created.key, secret_access_key })))
@@ -80,6 +80,6 @@ pub(super) async fn create_key(
     params(("id" = String, Path, example = "DBFS0123456789ABCDEF")),
     responses((status = NO_CONTENT, description = "The key is revoked")))]
 pub(super) async fn revoke_key(caller: Caller, Path(id): Path<String>) -> Result<StatusCode, Problem> {
-    caller.revoke_key(&id).await?;
+    caller.keys().revoke(&id).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -29,5 +29,5 @@ pub(super) async fn get_placement(
     // and each chunk of a large file holds at least 4 MiB.
     let needed = caller.stat(&path).await?.size().get() / 2048;
     let _memory = caller.reserve(needed.min(caller.exchange.gateway.memory.share_bytes())).await?;
-    Ok(Json(caller.placement(&path, None).await?))
+    Ok(Json(caller.files().placement(&path, None).await?))
 }

@@ -32,9 +32,9 @@ pub(super) struct ShareQuery {
 pub(super) async fn list_shares(caller: Caller, Query(query): Query<ShareQuery>) -> Result<Json<Page<Share>>, Problem> {
     let mut page: Page<Share> = match (query.path, parse_user(query.user.as_deref())?) {
         (Some(_), Some(_)) => return Err(Problem::invalid("give either a path or a user")),
-        (Some(path), None) => Page::fetch(caller.list_shares_below(&parse_path(&path)?), query.page_token).await?,
+        (Some(path), None) => Page::fetch(caller.shares().list_below(&parse_path(&path)?), query.page_token).await?,
         (None, _) if query.page_token.is_some() => return Err(Problem::invalid("a page token needs a path")),
-        (None, user) => Page::new(caller.list_shares(user).await?, None),
+        (None, user) => Page::new(caller.shares().list(user).await?, None),
     };
     page.items.retain(|share| share.expires_in_millis > 0);
     Ok(Json(page))
@@ -86,7 +86,7 @@ pub(super) async fn create_share(
         share.set_password(password);
     }
     (share.max_downloads, share.upload) = (new.max_downloads, new.upload);
-    let created = caller.create_share(share).await?;
+    let created = caller.shares().create(share).await?;
     let url = format!("{}/s/{}", gateway.url, created.secret);
     Ok((StatusCode::CREATED, Json(CreatedShare { share: created.share, secret: created.secret, url })))
 }
@@ -96,6 +96,6 @@ pub(super) async fn create_share(
     params(("id" = String, Path, example = "DBFS0123456789ABCDEF")),
     responses((status = NO_CONTENT, description = "The link is revoked")))]
 pub(super) async fn revoke_share(caller: Caller, Path(id): Path<String>) -> Result<StatusCode, Problem> {
-    caller.revoke_share(&id).await?;
+    caller.shares().revoke(&id).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -35,7 +35,7 @@ pub(super) struct SnapshotList {
     params(("name" = String, Path, example = "team")),
     responses((status = OK, description = "All snapshots", body = SnapshotList)))]
 pub(super) async fn list_snapshots(caller: Caller, Path(name): Path<String>) -> Result<Json<SnapshotList>, Problem> {
-    let list = caller.snapshots(&name).await?;
+    let list = caller.snapshots().list(&name).await?;
     Ok(Json(SnapshotList {
         items: list.snapshots,
         next_page_token: None,
@@ -69,7 +69,7 @@ pub(super) async fn create_snapshot(
         return Err(Problem::invalid("the snapshot name is empty"));
     }
     let lock = new.locked_until_millis.map(WallTime::from_millis);
-    Ok((StatusCode::CREATED, Json(caller.create_snapshot(&bucket, new.name.as_deref(), lock).await?)))
+    Ok((StatusCode::CREATED, Json(caller.snapshots().create(&bucket, new.name.as_deref(), lock).await?)))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -89,7 +89,7 @@ pub(super) async fn lock_snapshot(
     Path((bucket, name)): Path<(String, String)>,
     Json(lock): Json<SnapshotLock>,
 ) -> Result<Json<Snapshot>, Problem> {
-    Ok(Json(caller.lock_snapshot(&bucket, &name, WallTime::from_millis(lock.locked_until_millis)).await?))
+    Ok(Json(caller.snapshots().lock(&bucket, &name, WallTime::from_millis(lock.locked_until_millis)).await?))
 }
 
 /// Deletes a snapshot permanently.
@@ -100,7 +100,7 @@ pub(super) async fn delete_snapshot(
     caller: Caller,
     Path((bucket, name)): Path<(String, String)>,
 ) -> Result<StatusCode, Problem> {
-    caller.delete_snapshot(&bucket, &name).await?;
+    caller.snapshots().delete(&bucket, &name).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -128,7 +128,7 @@ pub(super) async fn diff_snapshots(
     let from = from.ok_or_else(|| Problem::invalid(format!("{path} does not begin with /BUCKET@NAME")))?;
     let mut request = DiffRequest::new(from.bucket, Some(from.name), query.to.as_deref());
     from.below.clone_into(&mut request.path);
-    let page = caller.diff_snapshots(&request, query.page_token.as_deref()).await?;
+    let page = caller.snapshots().diff(&request, query.page_token.as_deref()).await?;
     Ok(Json(Page::new(page.differences, page.next_page_token)))
 }
 
@@ -153,5 +153,5 @@ pub(super) async fn restore_snapshot(
     Json(request): Json<NewRestore>,
 ) -> Result<(StatusCode, Json<SnapshotRestore>), Problem> {
     let (from, to) = (parse_path(&request.from)?, request.to.as_deref().map(str::parse).transpose()?);
-    Ok((StatusCode::ACCEPTED, Json(caller.begin_restore(&from, to.as_ref()).await?)))
+    Ok((StatusCode::ACCEPTED, Json(caller.snapshots().begin_restore(&from, to.as_ref()).await?)))
 }

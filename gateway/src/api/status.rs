@@ -28,7 +28,7 @@ pub(super) struct Status {
 #[utoipa::path(get, path = "/api/v1/status", tag = "cluster",
     responses((status = OK, description = "The status, whatever the health", body = Status)))]
 pub(super) async fn get_status(WithoutQuorum(client): WithoutQuorum) -> Result<Json<Value>, Problem> {
-    let report = client.report().await?;
+    let report = client.monitoring().report().await?;
     let supernodes = report.names.members.iter().map(NodeInfo::of_supernode).collect();
     Ok(Json(json!(Status { findings: report.problems(), supernodes, document: report.into() })))
 }
@@ -68,6 +68,6 @@ pub(super) async fn change_node(
     Json(change): Json<NodeChange>,
 ) -> Result<Json<NodePlan>, Problem> {
     let order = if change.drain { NodeOrder::Drain(None) } else { NodeOrder::Undrain(None) };
-    let plan = caller.order_node(&place.cluster, NodeId::new(place.node), order, change.dry_run).await?;
+    let plan = caller.clusters().order_node(&place.cluster, NodeId::new(place.node), order, change.dry_run).await?;
     Ok(Json(NodePlan { plan }))
 }

@@ -11,5 +11,5 @@ use crate::problem::Problem;
 #[utoipa::path(get, path = "/api/v1/stores", tag = "cluster",
     responses((status = OK, description = "The stores", body = Page<StoreInfo>)))]
 pub(super) async fn list_stores(caller: Caller) -> Result<Json<Page<StoreInfo>>, Problem> {
-    Ok(Json(Page::new(caller.stores().await?, None)))
+    Ok(Json(Page::new(caller.stores().list().await?, None)))
 }

@@ -17,7 +17,7 @@ pub(super) async fn list_trash(
     caller: Caller,
     Query(query): Query<SubtreeQuery>,
 ) -> Result<Json<Page<TrashItem>>, Problem> {
-    let pages = caller.trash_entries(&parse_path_or_root(query.path.as_deref())?);
+    let pages = caller.trash().entries(&parse_path_or_root(query.path.as_deref())?);
     Page::fetch(pages, query.page_token).await.map(Json)
 }
 
@@ -42,8 +42,8 @@ pub(super) async fn restore_item(caller: Caller, Json(request): Json<Restore>) -
     // A large directory takes many requests, which a proxy's timeout must not interrupt.
     let restoring = async move {
         match part {
-            Some(part) => caller.restore_part(request.id, &part, to.as_ref()).await,
-            None => caller.restore(request.id, to.as_ref()).await,
+            Some(part) => caller.trash().restore_part(request.id, &part, to.as_ref()).await,
+            None => caller.trash().restore(request.id, to.as_ref()).await,
         }
     };
     let entry = common::task::spawn(restoring).await.map_err(Problem::internal)??;
@@ -72,8 +72,8 @@ pub(super) struct EmptyQuery {
 pub(super) async fn empty_trash(caller: Caller, Query(query): Query<EmptyQuery>) -> Result<Json<Emptied>, Problem> {
     let path = parse_path(&query.path)?;
     let items = match query.item {
-        Some(id) => caller.purge_trash_item(id, &path).await.map(|()| 1)?,
-        None => caller.empty_trash(&path).await?,
+        Some(id) => caller.trash().purge_item(id, &path).await.map(|()| 1)?,
+        None => caller.trash().empty(&path).await?,
     };
     Ok(Json(Emptied { items, path: path.to_string() }))
 }

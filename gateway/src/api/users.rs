@@ -35,7 +35,7 @@ impl From<names::User> for User {
     responses((status = OK, description = "The users", body = Page<User>)))]
 pub(super) async fn list_users(caller: Caller) -> Result<Json<Page<User>>, Problem> {
     let listed = |user: names::User| User { single_sign_on: Some(user.single_sign_on), user };
-    Ok(Json(Page::new(Vec::from_iter(caller.list_users().await?.into_iter().map(listed)), None)))
+    Ok(Json(Page::new(Vec::from_iter(caller.users().list().await?.into_iter().map(listed)), None)))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -61,7 +61,7 @@ pub(super) async fn create_user(caller: Caller, Json(new): Json<NewUser>) -> Res
         role: new.role.unwrap_or(Role::User),
         quota: new.quota_bytes.map(ByteCount::new),
     };
-    Ok((StatusCode::CREATED, Json(caller.create_user(user).await?.into())))
+    Ok((StatusCode::CREATED, Json(caller.users().add(user).await?.into())))
 }
 
 /// Absent fields stay unchanged.
@@ -107,17 +107,17 @@ pub(super) async fn change_user(
     }
     let mut changed = None;
     if let Some(quota) = change.quota_bytes {
-        changed = Some(caller.set_quota(&name, quota.map(ByteCount::new)).await?);
+        changed = Some(caller.users().set_quota(&name, quota.map(ByteCount::new)).await?);
     }
     if let Some(role) = change.role {
-        changed = Some(caller.set_role(&name, role).await?);
+        changed = Some(caller.users().set_role(&name, role).await?);
     }
     if let Some(enabled) = change.enabled {
-        changed = Some(caller.set_user_enabled(&name, enabled).await?);
+        changed = Some(caller.users().set_enabled(&name, enabled).await?);
     }
     // Change the password last. All other fields need an administrator, so a denied request fails before any change.
     if let Some(password) = change.password {
-        changed = Some(caller.set_password(Some(&name), &password).await?);
+        changed = Some(caller.users().set_password(Some(&name), &password).await?);
     }
     Ok(Json(changed.ok_or_else(|| Problem::invalid("the request has no field to change"))?.into()))
 }
@@ -127,7 +127,7 @@ pub(super) async fn change_user(
     params(("name" = String, Path, example = "bob")),
     responses((status = NO_CONTENT, description = "The user is removed")))]
 pub(super) async fn delete_user(caller: Caller, Path(name): Path<String>) -> Result<StatusCode, Problem> {
-    caller.remove_user(&name).await?;
+    caller.users().remove(&name).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -136,6 +136,6 @@ pub(super) async fn delete_user(caller: Caller, Path(name): Path<String>) -> Res
     params(("name" = String, Path, example = "alice")),
     responses((status = NO_CONTENT, description = "The logins are revoked")))]
 pub(super) async fn revoke_logins(caller: Caller, Path(name): Path<String>) -> Result<StatusCode, Problem> {
-    caller.logout(parse_user(Some(&name))?).await?;
+    caller.users().logout(parse_user(Some(&name))?).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -34,7 +34,7 @@ pub(super) async fn list_versions(
     caller: Caller,
     Query(query): Query<VersionsQuery>,
 ) -> Result<Json<Page<FileVersion>>, Problem> {
-    let pages = caller.versions(&parse_file_path(&query.path)?, Some(parse_limit(query.limit)?));
+    let pages = caller.versions().list(&parse_file_path(&query.path)?, Some(parse_limit(query.limit)?));
     Page::fetch(pages, query.page_token).await.map(Json)
 }
 
@@ -45,7 +45,7 @@ pub(super) async fn list_deleted_files(
     caller: Caller,
     Query(query): Query<VersionsQuery>,
 ) -> Result<Json<Page<FileVersion>>, Problem> {
-    let pages = caller.versions_below(&parse_path(&query.path)?, Some(parse_limit(query.limit)?));
+    let pages = caller.versions().list_below(&parse_path(&query.path)?, Some(parse_limit(query.limit)?));
     let mut page = Page::<FileVersion>::fetch(pages, query.page_token).await?;
     page.items.retain(|item| item.latest && item.delete_marker);
     Ok(Json(page))
@@ -75,11 +75,11 @@ pub(super) async fn restore_version(
         // Restore only if the file is absent. It may have been written again since the caller saw it deleted.
         (options.version, options.condition) = (Some(find_newest_content(&caller, &path).await?), Condition::Absent);
     }
-    Ok(Json(caller.copy(&path, &path, options).await?))
+    Ok(Json(caller.files().copy(&path, &path, options).await?))
 }
 
 async fn find_newest_content(caller: &Caller, path: &RemotePath) -> Result<VersionId, Problem> {
-    let mut pages = caller.versions(path, None);
+    let mut pages = caller.versions().list(path, None);
     while let Some(page) = pages.next_page().await? {
         if let Some(found) = page.iter().find(|listed| !listed.delete_marker) {
             return Ok(found.version);

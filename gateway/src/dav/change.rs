@@ -206,7 +206,7 @@ impl Transfer {
         let Self { caller, verb, source } = self;
         match verb {
             Verb::Copy => copy::copy(caller, &source.path, to, replaces).boxed().await.map(drop),
-            Verb::CopyEmpty => Ok(caller.ensure_directory(to, source.metadata.clone()).await.map(drop)?),
+            Verb::CopyEmpty => Ok(caller.files().ensure_directory(to, source.metadata.clone()).await.map(drop)?),
             Verb::Move => copy::move_to(caller, &source.path, to, replaces).boxed().await.map(drop),
         }
     }
@@ -222,7 +222,7 @@ impl Transfer {
 
     async fn replace(&self, old: &Entry) -> Result<(), Problem> {
         let (caller, parent) = (&self.caller, old.path.parent().unwrap_or_else(RemotePath::root));
-        if !caller.explain_rights(&parent, None).await?.rights.contains(Rights::ALL.without(Rights::MANAGE)) {
+        if !caller.grants().explain_rights(&parent, None).await?.rights.contains(Rights::ALL.without(Rights::MANAGE)) {
             let detail = format!("replacing {} needs the rights list, read, write and delete at {parent}", old.path);
             return Err(Problem::new(StatusCode::FORBIDDEN, ErrorCode::Denied, detail));
         }

@@ -158,7 +158,7 @@ pub(super) async fn check_private_upload(call: &Call, bucket: &GetBucketSettings
 async fn count_public_grants(call: &Call) -> Result<usize> {
     let path = object_path(call)?;
     // The grants at the ancestors sort first, so they are on the first page.
-    let page = call.caller.list_public_grants(&path).next_page().await;
+    let page = call.caller.grants().list_public(&path).next_page().await;
     let grants = page.map_err(|error| Error::from(error).recode(Code::NoSuchKey, Code::AccessDenied))?;
     let in_force = grants.iter().flatten().filter(|grant| !grant.suspended && grant.rights.contains(Rights::READ));
     Ok(in_force.filter(|grant| grant.path != path && grant.path.contains(&path)).count())

@@ -88,7 +88,7 @@ pub(crate) async fn move_to(
 
 /// Fails as the supernodes would, and returns whether the caller may stat `path`.
 async fn require(caller: &Caller, path: &RemotePath, right: Rights, verb: &str) -> Result<bool, Problem> {
-    let own = caller.explain_rights(path, None).await?.rights;
+    let own = caller.grants().explain_rights(path, None).await?.rights;
     match (own.contains(right), own.contains(Rights::LIST) || own.contains(Rights::READ)) {
         (true, may_stat) => Ok(may_stat),
         (_, true) => Err(Problem::new(StatusCode::FORBIDDEN, ErrorCode::Denied, format!("you may not {verb} {path}"))),
@@ -214,7 +214,9 @@ impl Job {
             // A bucket has no marker.
             _ if source.is_marker() && depth == 2 => Step::Skip,
             // With equal digests, the comparison reads no content.
-            Some(there) if there.digest() == source.digest() && self.caller.is_copy_of(&there, &source).await? => {
+            Some(there)
+                if there.digest() == source.digest() && self.caller.files().is_copy_of(&there, &source).await? =>
+            {
                 Step::Skip
             }
             _ if source.may_collide() => Step::CopyLast,
@@ -268,7 +270,7 @@ impl Job {
         for item in self.items.iter().filter(|item| item.step == Step::MakeDirectory && item.is_new) {
             let nanos = recorded_mtime_nanos(&item.metadata);
             let Some((nanos, to)) = nanos.zip(self.target_of(&item.from).ok()) else { continue };
-            running.push(async move { self.caller.set_directory_time(&to, nanos).await.ok() });
+            running.push(async move { self.caller.files().set_directory_time(&to, nanos).await.ok() });
             if running.len() >= STEPS_AT_ONCE {
                 running.next().await;
             }
@@ -309,7 +311,7 @@ impl Job {
         for item in batch {
             pairs.push((item.from.clone(), self.target_of(&item.from)?));
         }
-        let results = self.caller.copy_within_bucket(&pairs, &self.options).await?;
+        let results = self.caller.files().copy_within_bucket(&pairs, &self.options).await?;
         let mut outcome = Ok(());
         for (item, result) in batch.iter().zip(results) {
             outcome = outcome.and(result.map(|copied| self.count(item, Some(copied))));
@@ -321,16 +323,18 @@ impl Job {
         let (to, mut options) = (self.target_of(&item.from)?, self.options.clone());
         match item.step {
             Step::Skip => self.count(item, None),
-            Step::MakeDirectory => drop(self.caller.ensure_directory(&to, item.metadata.clone()).await?),
+            Step::MakeDirectory => drop(self.caller.files().ensure_directory(&to, item.metadata.clone()).await?),
             Step::Share | Step::Stream | Step::CopyLast => {
                 let streams = live_bucket(&item.from) != to.bucket();
                 let mib = if streams { stream_mib(&self.caller, &mut options, item.size) } else { 0 };
                 let _permit = self.streams.acquire_many(mib as u32).await.map_err(Problem::internal)?;
                 let mut of_listed = options.clone();
                 of_listed.version = item.version;
-                let copied = match self.caller.copy(&item.from, &to, of_listed).await {
+                let copied = match self.caller.files().copy(&item.from, &to, of_listed).await {
                     // An append may have superseded the listed version.
-                    Err(error) if error.kind() == Kind::NotFound => self.caller.copy(&item.from, &to, options).await,
+                    Err(error) if error.kind() == Kind::NotFound => {
+                        self.caller.files().copy(&item.from, &to, options).await
+                    }
                     copied => copied,
                 };
                 self.count(item, Some(copied?));

@@ -101,7 +101,7 @@ async fn get_file(
     let Some(version) = query.version else {
         return download::respond(&caller, caller.stat(&path).await?, &request, query.download).await;
     };
-    let entry = caller.stat_version(&path, VersionId::new(version)).await?;
+    let entry = caller.files().stat_version(&path, VersionId::new(version)).await?;
     let source = download::Source { entry, content: None, is_pinned: true };
     download::respond_with_version(&caller, &source, &request, query.download).await
 }

@@ -184,11 +184,11 @@ async fn upload_to_link(
 impl Link {
     async fn open(exchange: Exchange, secret: String, headers: &HeaderMap) -> Result<Self, Problem> {
         let (client, unlock) = (exchange.client(None), cookie(headers, COOKIE).unwrap_or_default());
-        let outcome = client.open_share(&secret, ShareProof::Unlock(unlock), false).await;
+        let outcome = client.shares().open(&secret, ShareProof::Unlock(unlock), false).await;
         // The password is sent only if the link asks for one, because the header may hold unrelated credentials.
         let opened = match (outcome, headers.typed_get::<Authorization<Basic>>()) {
             (Err(error), Some(basic)) if error.error_code() == ErrorCode::SharePassword => {
-                client.open_share(&secret, ShareProof::Password(basic.password()), false).await?
+                client.shares().open(&secret, ShareProof::Password(basic.password()), false).await?
             }
             (outcome, _) => outcome?,
         };
@@ -233,7 +233,7 @@ impl Link {
         let is_limited = self.share.max_downloads.is_some();
         let counts = response.status() == StatusCode::OK || (is_limited && response.status().is_success());
         if counts && request.method == Method::GET {
-            match self.caller.open_share(&self.secret, ShareProof::Unlock(&self.unlock), true).await {
+            match self.caller.shares().open(&self.secret, ShareProof::Unlock(&self.unlock), true).await {
                 Err(error) if is_limited => return Err(error.into()),
                 _ => {}
             }
@@ -261,8 +261,9 @@ impl Link {
     /// Lists in natural order, or by the bytes of the names if the supernodes cannot sort the directory.
     async fn list(&self, directory: &RemotePath, query: LinkQuery) -> Result<Page<LinkEntry>, Problem> {
         let options = ListOptions { page_entries_max: Some(parse_limit(query.limit)?), ..ListOptions::default() };
-        let fetch =
-            |order| Page::fetch(self.caller.browse(directory, options.clone(), order), query.page_token.clone());
+        let fetch = |order| {
+            Page::fetch(self.caller.files().browse(directory, options.clone(), order), query.page_token.clone())
+        };
         let mut sorted = BrowseOptions::default();
         (sorted.order, sorted.details) = (Some(ListOrder::Name), true);
         match fetch(sorted).await {

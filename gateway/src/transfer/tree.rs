@@ -79,7 +79,7 @@ impl Walk<'_> {
         let (root, caller, page_entries_max) = (self.roots.next()?, &self.tree.caller, NonZeroU32::new(250));
         let options = ListOptions { recursive: true, directories: true, page_entries_max, ..ListOptions::default() };
         self.pages = (!root.is_file()).then(|| match self.tree.with_markers {
-            true => caller.list_with_markers(&root.path, options),
+            true => caller.files().list_with_markers(&root.path, options),
             false => caller.list(&root.path, options),
         });
         Some(root.clone())

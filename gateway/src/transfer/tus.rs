@@ -120,7 +120,7 @@ async fn create_upload(caller: Caller, headers: HeaderMap) -> Result<Response, P
     let mut options = upload::options(&caller, Some(size), condition, media_type::metadata(field("filetype")))?;
     (options.resumable, options.label) = (true, text.to_owned());
     options.chunk_bytes_max = options.chunk_bytes_max.min(chunk_bytes(size));
-    let upload = caller.open_chunked_upload(&path, options).await.map_err(upload_problem)?;
+    let upload = caller.uploads().open_chunked(&path, options).await.map_err(upload_problem)?;
     let location = format!("/api/v1/uploads/{}", upload.id().get());
     if size == 0 {
         upload.finish().await.map_err(upload_problem)?;
@@ -133,7 +133,7 @@ async fn create_upload(caller: Caller, headers: HeaderMap) -> Result<Response, P
     responses((status = 200, description = "See Upload-Offset and Upload-Length")))]
 async fn get_upload_offset(caller: Caller, Path(upload): Path<Upload>) -> Result<impl IntoResponse, Problem> {
     caller.exchange.gateway.seams.clock.timeout(APPEND_WAIT_MAX, upload.append_lock(&caller)?.write()).await;
-    let upload = caller.continue_chunked_upload(upload.id()?).await?;
+    let upload = caller.uploads().continue_chunked(upload.id()?).await?;
     Ok([
         ("upload-offset", upload.offset().to_string()),
         ("upload-length", upload.size_max().to_string()),
@@ -159,7 +159,7 @@ async fn append_to_upload(
     }
     let claimed = numeric_header(&headers, "Upload-Offset")?;
     let _appending = upload.append_lock(&caller)?.read_owned().await;
-    let mut upload = caller.continue_chunked_upload(upload.id()?).await?;
+    let mut upload = caller.uploads().continue_chunked(upload.id()?).await?;
     if claimed != upload.offset() {
         let detail = format!("the upload continues at offset {}, not at {claimed}", upload.offset());
         return Err(Problem::new(StatusCode::CONFLICT, ErrorCode::UploadOffset, detail));
@@ -182,8 +182,8 @@ async fn append_to_upload(
     responses((status = 204, description = "Cancelled")))]
 async fn cancel_upload(caller: Caller, Path(upload): Path<Upload>) -> Result<StatusCode, Problem> {
     // Check that the upload is resumable: only resumable uploads have stored progress.
-    caller.load_upload_progress(upload.id()?, u32::MAX).await?;
-    caller.abort_upload(upload.id()?).await?;
+    caller.uploads().load_progress(upload.id()?, u32::MAX).await?;
+    caller.uploads().abort(upload.id()?).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

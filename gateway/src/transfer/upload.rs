@@ -104,12 +104,12 @@ async fn store(
     }
     let mut options = options(caller, body.length, condition, metadata)?;
     options.purpose = purpose;
-    let mut upload = caller.open_chunked_upload(path, options).await?;
+    let mut upload = caller.uploads().open_chunked(path, options).await?;
     let guard = AbortGuard::new(caller, upload.id());
     if body.length.is_none() {
         // Enforce the bucket's size limit here. If the size is unknown, the supernodes can refuse the file only after
         // the whole upload.
-        let bucket = caller.find_bucket(path.bucket().unwrap_or_default()).await?;
+        let bucket = caller.buckets().find(path.bucket().unwrap_or_default()).await?;
         body.limit(bucket.and_then(|bucket| bucket.max_file_bytes).unwrap_or(u64::MAX))?;
     }
     append(caller, &mut upload, body).await?;
@@ -161,7 +161,7 @@ impl Drop for AbortGuard {
     fn drop(&mut self) {
         if let Some((caller, upload)) = self.0.take() {
             // If the abort fails, the upload expires later anyway.
-            task::spawn(async move { caller.abort_upload(upload).await.ok() });
+            task::spawn(async move { caller.uploads().abort(upload).await.ok() });
         }
     }
 }

@@ -77,8 +77,8 @@ pub struct Grantee {
     /// Whether `name` is a group and not a user.
     #[prost(bool, tag = "2")]
     pub group: bool,
-    /// Anyone, also without a login. Only `list` and `read` can be granted. Needs feature level 16. A request leaves
-    /// `name` empty, so that an older supernode refuses it. A reply has the name `*`.
+    /// Anyone, also without a login. Only `list` and `read` can be granted. A request leaves `name` empty. A reply has the
+    /// name `*`.
     #[prost(bool, tag = "3")]
     pub everyone: bool,
 }
@@ -99,7 +99,7 @@ pub struct Grant {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeGrantRequest {
-    /// A bucket, or a directory that need not exist yet. From feature level 17, also a file, except for `everyone`.
+    /// A bucket, or a directory that need not exist yet. Also a file, except for `everyone`.
     #[prost(string, tag = "1")]
     pub path: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]
@@ -121,10 +121,10 @@ pub struct ListGrantsRequest {
     #[prost(string, tag = "2")]
     pub page_token: ::prost::alloc::string::String,
     /// Lists only the grants to everyone: those at the path and its ancestors, and those below it where the caller has a
-    /// right of their own. An older supernode ignores this field.
+    /// right of their own.
     #[prost(bool, tag = "3")]
     pub everyone: bool,
-    /// Lists only the grants to the caller and to their groups, in the buckets of other users. Needs feature level 17.
+    /// Lists only the grants to the caller and to their groups, in the buckets of other users.
     #[prost(bool, tag = "4")]
     pub held: bool,
     /// Also lists the grants of deleted entries.
@@ -203,7 +203,6 @@ pub struct CreateKeyRequest {
     /// Absent: the key does not expire.
     #[prost(uint64, optional, tag = "4")]
     pub lifetime_millis: ::core::option::Option<u64>,
-    /// The remaining fields need feature level 16 (`HelloReply.feature_level`). An older supernode ignores them.
     #[prost(string, tag = "5")]
     pub name: ::prost::alloc::string::String,
     /// Admin: the key's id and secret, both or neither. Creating an identical key again succeeds and changes nothing.
@@ -255,7 +254,7 @@ pub struct BeginSsoRequest {
     #[prost(string, tag = "1")]
     pub redirect_url: ::prost::alloc::string::String,
     /// Selects the code flow through a gateway, which shows the provider's answer as a code to paste into a command.
-    /// Fails with E_NO_GATEWAY. Older supernodes begin the device flow instead.
+    /// Fails with E_NO_GATEWAY.
     #[prost(bool, tag = "2")]
     pub paste_code: bool,
 }
@@ -343,7 +342,7 @@ pub struct ListIdentitiesReply {
     /// Only certain groups or domains may log in.
     #[prost(bool, tag = "6")]
     pub restricted: bool,
-    /// For every user, the BLAKE3 digest of the salted password hash or the identity. Empty from older supernodes.
+    /// For every user, the BLAKE3 digest of the salted password hash or the identity. Empty from supernodes of 0.4.0.
     #[prost(map = "string, bytes", tag = "7")]
     pub credential_digests: ::std::collections::HashMap<
         ::prost::alloc::string::String,
@@ -441,7 +440,7 @@ pub struct CreateShareRequest {
     /// Refuses a lifetime above the bucket's limit, instead of shortening it.
     #[prost(bool, tag = "6")]
     pub explicit_lifetime: bool,
-    /// Recipients must enter this password. Needs feature level 17 (`HelloReply.feature_level`).
+    /// Recipients must enter this password.
     #[prost(string, tag = "7")]
     pub password: ::prost::alloc::string::String,
 }

@@ -38,10 +38,10 @@ pub struct BackupRecord {
     pub bytes: u64,
     #[prost(bool, tag = "5")]
     pub scheduled: bool,
-    /// Since feature level 14. The id of the master key that opens the backup; empty if it is not encrypted.
+    /// The id of the master key that opens the backup; empty if it is not encrypted.
     #[prost(string, optional, tag = "130")]
     pub key_id: ::core::option::Option<::prost::alloc::string::String>,
-    /// Since feature level 14. A key-value store could not be copied.
+    /// A key-value store could not be copied.
     #[prost(bool, tag = "131")]
     pub lacks_stores: bool,
 }
@@ -96,7 +96,7 @@ pub struct ReconcileRequest {
     #[prost(bool, tag = "110")]
     pub discard: bool,
     /// Examines the cluster's stray versions instead: those with chunks on its disks, but no manifest. Never set `apply`
-    /// with it, because servers below feature level 14 ignore this field.
+    /// with it.
     #[prost(bool, tag = "111")]
     pub strays: bool,
     /// With `strays`: rebuilds their manifests.
@@ -198,7 +198,7 @@ pub struct Origin {
     /// update has kept were inferred.
     #[prost(bool, tag = "10")]
     pub maybe_partial: bool,
-    /// Set if a fold has stored the version. Since feature level 20.
+    /// Set if a fold has stored the version.
     #[prost(message, optional, tag = "11")]
     pub fold: ::core::option::Option<FoldOrigin>,
 }
@@ -343,7 +343,6 @@ pub struct StoredVersion {
     pub published: bool,
     #[prost(bytes = "bytes", tag = "4")]
     pub digest: ::prost::bytes::Bytes,
-    /// In the log of the supernodes, the remaining fields need feature level 14.
     #[prost(uint64, tag = "110")]
     pub modified_wall_millis: u64,
     /// An Origin; empty if the cluster has none.

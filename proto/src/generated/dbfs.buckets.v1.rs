@@ -21,7 +21,7 @@ pub struct BucketConfig {
     #[prost(uint32, optional, tag = "6")]
     pub copies: ::core::option::Option<u32>,
     /// The number of clusters that store each file: from 1 to the number of clusters that are neither retired nor
-    /// draining. Replies omit this field and the next below feature level 6.
+    /// draining.
     #[prost(uint32, optional, tag = "7")]
     pub clusters: ::core::option::Option<u32>,
     /// Whether an upload is published only when all of these clusters have it.
@@ -66,23 +66,23 @@ pub struct BucketConfig {
     #[prost(message, optional, tag = "19")]
     pub link_millis_max: ::core::option::Option<Limit>,
     /// Whether rights can be granted to everyone. In a request, false sets all four flags of the bucket's
-    /// `PublicAccessBlock`, and true removes it. Needs `manage` and feature level 16; replies omit it below that.
+    /// `PublicAccessBlock`, and true removes it. Needs `manage`.
     #[prost(bool, optional, tag = "20")]
     pub public: ::core::option::Option<bool>,
-    /// Needs feature level 18, and replies omit it below that. Needs `manage`, also in an access key.
+    /// Needs `manage`, also in an access key.
     #[prost(message, optional, tag = "21")]
     pub snapshots: ::core::option::Option<super::super::objects::v1::SnapshotSchedule>,
-    /// The erasure code; 0+0 turns coding off. Needs feature level 19; replies omit it below that.
+    /// The erasure code; 0+0 turns coding off.
     #[prost(message, optional, tag = "22")]
     pub erasure: ::core::option::Option<super::super::erasure::v1::Code>,
     /// The age at which files are coded; at most 100 years. Only with a code. Default: 1 hour.
     #[prost(uint64, optional, tag = "23")]
     pub erasure_after_millis: ::core::option::Option<u64>,
     /// Whether chunks are converted even if fewer nodes, hosts or zones may then fail. A request that changes the code
-    /// without this field resets it. Needs feature level 20; replies omit it below that.
+    /// without this field resets it.
     #[prost(bool, optional, tag = "24")]
     pub accept_lower_tolerance: ::core::option::Option<bool>,
-    /// Whether the bucket has a change feed. Needs `manage` and feature level 20; replies omit it below that.
+    /// Whether the bucket has a change feed. Needs `manage`.
     #[prost(bool, optional, tag = "25")]
     pub changes: ::core::option::Option<bool>,
 }
@@ -123,7 +123,6 @@ pub struct Usage {
     /// Absent: no limit.
     #[prost(uint64, optional, tag = "3")]
     pub owner_quota_bytes: ::core::option::Option<u64>,
-    /// Absent below feature level 13.
     #[prost(message, optional, tag = "4")]
     pub breakdown: ::core::option::Option<UsageBreakdown>,
 }

@@ -58,7 +58,6 @@ pub mod command {
         ForgetReplicas(super::ForgetReplicas),
         #[prost(message, tag = "23")]
         DrainDisk(super::DrainDisk),
-        /// Feature level 3.
         #[prost(message, tag = "45")]
         BindNamesGroup(super::BindNamesGroup),
         #[prost(message, tag = "70")]
@@ -69,16 +68,13 @@ pub mod command {
         ConfirmRecovery(super::ConfirmRecovery),
         #[prost(message, tag = "79")]
         ReopenRecovery(super::ReopenRecovery),
-        /// Feature level 5. Deletes the store's row if the placement has neither shards nor removed replicas.
+        /// Deletes the store's row if the placement has neither shards nor removed replicas.
         #[prost(message, tag = "24")]
         PlaceStore(super::super::super::kv_log::v1::Placement),
-        /// Feature level 6.
         #[prost(message, tag = "25")]
         Tier(super::super::super::tier_log::v1::Step),
-        /// Feature level 8.
         #[prost(message, tag = "110")]
         RebuildVersion(super::RebuildVersion),
-        /// Feature level 9.
         #[prost(message, tag = "26")]
         ConvertChunks(super::ConvertChunks),
     }
@@ -132,7 +128,7 @@ pub struct OpenUpload {
 pub struct TouchUploads {
     #[prost(uint64, repeated, tag = "1")]
     pub upload_ids: ::prost::alloc::vec::Vec<u64>,
-    /// The clients count as active for this much longer. Since feature level 10.
+    /// The clients count as active for this much longer.
     #[prost(uint64, tag = "2")]
     pub hold_millis: u64,
 }
@@ -168,7 +164,7 @@ pub struct SealedChunk {
     pub length: u64,
     #[prost(bytes = "bytes", tag = "3")]
     pub digest: ::prost::bytes::Bytes,
-    /// Empty for a chunk that is kept from another version (feature level 7).
+    /// Empty for a chunk that is kept from another version.
     #[prost(message, repeated, tag = "4")]
     pub copies: ::prost::alloc::vec::Vec<Copy>,
 }
@@ -198,7 +194,7 @@ pub struct Outcome {
     pub refused_code: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
     pub refused_message: ::prost::alloc::string::String,
-    /// An Origin of backup.proto. Feature level 8.
+    /// An Origin of backup.proto.
     #[prost(bytes = "bytes", tag = "110")]
     pub origin: ::prost::bytes::Bytes,
 }
@@ -238,7 +234,7 @@ pub struct RebuiltChunk {
     /// Ignored if the chunk has a row.
     #[prost(message, repeated, tag = "5")]
     pub replicas: ::prost::alloc::vec::Vec<RebuiltReplica>,
-    /// The tier object that holds the chunk, and the offset in it; 0 if there is none. Feature level 10.
+    /// The tier object that holds the chunk, and the offset in it; 0 if there is none.
     #[prost(uint64, tag = "6")]
     pub tier_object: u64,
     #[prost(uint64, tag = "7")]
@@ -252,7 +248,7 @@ pub struct RebuiltReplica {
     pub disk_id: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "3")]
     pub generation: u64,
-    /// The id of the fragment that the replica holds; empty if it holds the whole chunk. Feature level 9.
+    /// The id of the fragment that the replica holds; empty if it holds the whole chunk.
     #[prost(bytes = "bytes", tag = "4")]
     pub fragment: ::prost::bytes::Bytes,
 }
@@ -429,7 +425,7 @@ pub struct SetRepair {
     /// Makes nodes verify all their data, starting now.
     #[prost(bool, tag = "5")]
     pub scrub_now: bool,
-    /// Cancels `scrub_now`: verification continues at its regular pace. Feature level 2.
+    /// Cancels `scrub_now`: verification continues at its regular pace.
     #[prost(bool, tag = "7")]
     pub scrub_cancel: bool,
 }
@@ -668,7 +664,7 @@ pub struct ReclaimedReply {
     #[prost(uint32, tag = "5")]
     pub versions_gone: u32,
 }
-/// Realigns the cluster with the supernodes after either group was rebuilt. Feature level 4.
+/// Realigns the cluster with the supernodes after either group was rebuilt.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowNames {
     /// As in the supernodes' HeartbeatReply.
@@ -678,7 +674,6 @@ pub struct FollowNames {
     pub reclaim_paused: bool,
     #[prost(uint64, tag = "3")]
     pub releases_forgotten: u64,
-    /// These two need feature level 10.
     #[prost(message, optional, tag = "30")]
     pub names_mark: ::core::option::Option<super::super::backup::v1::HistoryMark>,
     #[prost(uint64, tag = "31")]
@@ -687,7 +682,7 @@ pub struct FollowNames {
     #[prost(uint64, tag = "45")]
     pub names_proof: u64,
 }
-/// Records replicas that were written on an earlier timeline. Feature level 4.
+/// Records replicas that were written on an earlier timeline.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AdoptReplicas {
     #[prost(uint64, tag = "1")]
@@ -697,14 +692,14 @@ pub struct AdoptReplicas {
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub replicas: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
-/// Resumes reclamation after a rebuild. Feature level 4.
+/// Resumes reclamation after a rebuild.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConfirmRecovery {
-    /// The disks whose stray chunks the administrator has reviewed. Feature level 10.
+    /// The disks whose stray chunks the administrator has reviewed.
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub examined_disks: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
-/// Withdraws the confirmation, because a disk that it did not examine has stray chunks. Feature level 10.
+/// Withdraws the confirmation, because a disk that it did not examine has stray chunks.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReopenRecovery {}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

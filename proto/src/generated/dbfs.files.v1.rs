@@ -269,11 +269,9 @@ pub struct ReplicaLocation {
     /// Permit to read this chunk at this node.
     #[prost(bytes = "bytes", tag = "9")]
     pub grant: ::prost::bytes::Bytes,
-    /// The node has no replica, but reads the chunk from a tier, or from fragments if `decodes` is set too.
+    /// The node has no replica, but reads the chunk from a tier or from fragments.
     #[prost(bool, tag = "10")]
     pub from_tier: bool,
-    #[prost(bool, tag = "11")]
-    pub decodes: bool,
     /// The node sends heartbeats, but its data port or this disk does not respond. Try other locations first.
     #[prost(bool, tag = "50")]
     pub unresponsive: bool,
@@ -323,8 +321,6 @@ pub struct GetManifestReply {
     pub chunk_count: u32,
     #[prost(message, repeated, tag = "6")]
     pub chunks: ::prost::alloc::vec::Vec<ChunkLocation>,
-    #[prost(uint64, tag = "7")]
-    pub grants_expire_in_millis: u64,
     #[prost(bytes = "bytes", tag = "8")]
     pub cluster_id: ::prost::bytes::Bytes,
     /// The cluster accepts `SealRequest.kept`. False in a route, whose chunks may come from other clusters.

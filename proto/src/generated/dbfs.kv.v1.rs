@@ -17,7 +17,6 @@ pub struct StoreDefinition {
     #[prost(uint64, optional, tag = "5")]
     pub quota_bytes: ::core::option::Option<u64>,
     /// When the store was dropped, in the supernodes' cluster time. Its replicas keep running, but refuse all requests.
-    /// Since cluster level 10.
     #[prost(uint64, optional, tag = "6")]
     pub dropped_millis: ::core::option::Option<u64>,
 }
@@ -201,7 +200,7 @@ pub struct RecoverStoreRequest {
     /// Without `adopt`: the shards to replace. Those that are not lost stay unchanged.
     #[prost(uint32, repeated, tag = "3")]
     pub shards: ::prost::alloc::vec::Vec<u32>,
-    /// Without `adopt` and `shards`: the lost shards to rebuild from their survivors. Needs cluster level 10.
+    /// Without `adopt` and `shards`: the lost shards to rebuild from their survivors.
     #[prost(uint32, repeated, tag = "4")]
     pub rebuild: ::prost::alloc::vec::Vec<u32>,
 }
@@ -292,7 +291,7 @@ pub mod operation {
         /// The key must have this value. Needs the read right.
         #[prost(bytes, tag = "3")]
         IfValue(::prost::bytes::Bytes),
-        /// The key must have this `OperationResult.version`; 0: it must not exist. Needs the read right. Since level 2.
+        /// The key must have this `OperationResult.version`; 0: it must not exist. Needs the read right.
         #[prost(uint64, tag = "10")]
         IfVersion(u64),
     }
@@ -308,13 +307,13 @@ pub mod operation {
         /// Adds to a value that is a decimal 64-bit integer. A missing key counts as 0. Needs the read and write rights.
         #[prost(sint64, tag = "7")]
         Increment(i64),
-        /// Like `increment`, for a floating-point number. From level 2, the sum is decimal and has at most 17 places.
+        /// Like `increment`, for a floating-point number. The sum is decimal and has at most 17 places.
         #[prost(double, tag = "8")]
         IncrementFloat(f64),
         /// Needs the write right.
         #[prost(message, tag = "9")]
         Expire(super::Expire),
-        /// Adds bytes to the end of a value. A missing key counts as empty. Needs the read and write rights. Since level 2.
+        /// Adds bytes to the end of a value. A missing key counts as empty. Needs the read and write rights.
         #[prost(bytes, tag = "11")]
         Append(::prost::bytes::Bytes),
     }
@@ -329,7 +328,7 @@ pub struct Put {
     /// Keeps the expiry of an existing key.
     #[prost(bool, tag = "3")]
     pub keep_ttl: bool,
-    /// In place of `ttl_millis`: a Unix time. Since level 2.
+    /// In place of `ttl_millis`: a Unix time.
     #[prost(uint64, optional, tag = "4")]
     pub deadline_millis: ::core::option::Option<u64>,
 }
@@ -387,7 +386,7 @@ pub struct OperationResult {
     #[prost(uint64, tag = "7")]
     pub length: u64,
     /// If the key did not exist: the highest version in the shard so far, for a `Watch`. Only in the reply to a request
-    /// that writes nothing. Since level 3.
+    /// that writes nothing.
     #[prost(uint64, optional, tag = "8")]
     pub absent_at: ::core::option::Option<u64>,
 }
@@ -412,7 +411,7 @@ pub struct Watch {
     #[prost(uint64, tag = "2")]
     pub version: u64,
     /// From `OperationResult`: the key must not have been created since, even if it is gone again. In rare cases, other
-    /// keys that were created and removed also refuse the batch. Since level 3.
+    /// keys that were created and removed also refuse the batch.
     #[prost(uint64, optional, tag = "3")]
     pub absent_at: ::core::option::Option<u64>,
 }

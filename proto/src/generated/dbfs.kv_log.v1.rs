@@ -8,10 +8,10 @@ pub struct Command {
     /// A past reading of the supernodes' clock. Session expiry uses that clock, because clients know it too.
     #[prost(uint64, tag = "2")]
     pub names_millis: u64,
-    /// The leader's wall clock, which decides when keys expire. Since feature level 2.
+    /// The leader's wall clock, which decides when keys expire.
     #[prost(uint64, tag = "3")]
     pub wall_millis: u64,
-    /// Records the keys that the command removes, for `Watch.absent_at`. Since feature level 3.
+    /// Records the keys that the command removes, for `Watch.absent_at`.
     #[prost(bool, tag = "4")]
     pub records_removals: bool,
 }
@@ -24,7 +24,7 @@ pub struct Write {
     /// The write is refused if it grows the shard beyond this size.
     #[prost(uint64, optional, tag = "3")]
     pub bytes_max: ::core::option::Option<u64>,
-    /// In place of `operations`. Since feature level 2.
+    /// In place of `operations`.
     #[prost(message, repeated, tag = "4")]
     pub batches: ::prost::alloc::vec::Vec<super::super::kv::v1::Batch>,
     /// Set if the only batch holds the writes of scripts. It becomes the `result` of the reply if the batch applies.
@@ -102,7 +102,7 @@ pub struct RemovedReplica {
     /// Cluster time.
     #[prost(uint64, tag = "3")]
     pub delete_after_millis: u64,
-    /// The files are not deleted, but become a replica of this dropped store. Since cluster level 10.
+    /// The files are not deleted, but become a replica of this dropped store.
     #[prost(message, optional, tag = "4")]
     pub keep_in: ::core::option::Option<super::super::kv::v1::StoreDefinition>,
 }

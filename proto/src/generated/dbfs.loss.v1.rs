@@ -27,8 +27,8 @@ pub struct ListReferencesRequest {
 pub mod list_references_request {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Selection {
-        /// The blobs that are recorded as lost or offline; needs feature level 14. If true, the clusters are first asked
-        /// about every blob of the page instead, and the call fails if a cluster does not answer.
+        /// The blobs that are recorded as lost or offline. If true, the clusters are first asked about every blob of the
+        /// page instead, and the call fails if a cluster does not answer.
         #[prost(bool, tag = "2")]
         Unreadable(bool),
         /// The blobs of which no cluster but this one has an intact copy.
@@ -53,7 +53,7 @@ pub struct Holder {
     pub directory_id: u64,
     #[prost(string, tag = "3")]
     pub name: ::prost::alloc::string::String,
-    /// The version as a snapshot has it. Since feature level 18.
+    /// The version as a snapshot has it.
     #[prost(bool, tag = "4")]
     pub in_snapshot: bool,
 }

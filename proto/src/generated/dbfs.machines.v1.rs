@@ -127,7 +127,6 @@ pub struct CheckInRequest {
     pub processes: ::prost::alloc::vec::Vec<super::super::names::v1::MachineProcess>,
     #[prost(message, repeated, tag = "6")]
     pub certificates: ::prost::alloc::vec::Vec<CertificateRequest>,
-    /// Absent from machines of release 0.3.0.
     #[prost(message, optional, tag = "7")]
     pub configuration: ::core::option::Option<Configuration>,
 }
@@ -201,7 +200,6 @@ pub struct CheckInReply {
     /// The names that are malformed or belong to another machine. The certificates omit them.
     #[prost(string, repeated, tag = "3")]
     pub refused_hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Since feature level 21.
     #[prost(message, optional, tag = "4")]
     pub shared: ::core::option::Option<SharedSettings>,
 }

@@ -29,7 +29,7 @@ pub struct Inode {
     #[prost(uint64, tag = "4")]
     pub lineage: u64,
     /// Only for files. Versions with the same generation differ only by writes, so changes to them can be merged. A
-    /// truncation or an upload begins a new generation. 0 stands for the lineage. Since feature level 20.
+    /// truncation or an upload begins a new generation. 0 stands for the lineage.
     #[prost(uint64, tag = "5")]
     pub generation: u64,
     /// Only for files. Set by `SetAttributes.incomplete_digest`, and kept by copies and restores. The content that was to
@@ -59,7 +59,7 @@ pub struct Pair {
     pub value: ::prost::alloc::string::String,
 }
 /// The metadata of a file as a writer saw it. The supernodes apply only the writer's differences from it to the file's
-/// current metadata, so that new content undoes no change of another client. Needs feature level 20.
+/// current metadata, so that new content undoes no change of another client.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SeenMetadata {
     #[prost(message, repeated, tag = "1")]
@@ -139,7 +139,7 @@ pub struct ReadDirectoryRequest {
     #[prost(uint64, tag = "4")]
     pub mount_id: u64,
     /// If not empty, replaces `after`: the reply has those of these entries that exist, or the first few of them, and no
-    /// `next`. At most 1000. Needs feature level 20.
+    /// `next`. At most 1000.
     #[prost(string, repeated, tag = "5")]
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -227,7 +227,6 @@ pub mod change {
         SetTarget(super::SetTarget),
         #[prost(message, tag = "16")]
         SetLock(super::SetLock),
-        /// Since feature level 20.
         #[prost(message, tag = "17")]
         Patch(super::Patch),
         #[prost(message, tag = "18")]
@@ -261,7 +260,6 @@ pub struct Target {
     /// If absent, the new metadata replaces the old.
     #[prost(message, optional, tag = "8")]
     pub seen: ::core::option::Option<SeenMetadata>,
-    /// Needs feature level 20.
     #[prost(enumeration = "Growth", tag = "9")]
     pub growth: i32,
     /// For a new file. If another file or a directory is at `place`, or the directory is gone, there is a conflict.
@@ -277,8 +275,7 @@ pub struct Target {
     pub lock_epoch: u64,
 }
 /// The only file that a delayed change may replace or remove. An unused name always meets the condition, and with the
-/// default value nothing else does. A mount that has lost its delegation thus destroys no work of others. Needs feature
-/// level 20.
+/// default value nothing else does. A mount that has lost its delegation thus destroys no work of others.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExpectedFile {
     #[prost(uint64, tag = "1")]
@@ -357,8 +354,8 @@ pub struct Patch {
     /// A shorter file is extended to this size with zeros.
     #[prost(uint64, tag = "7")]
     pub size: u64,
-    /// Like `appended`, for bytes that a cluster already stores. Needs feature level 21. The patch is refused as busy
-    /// while the file has too many such blobs that are not folded yet.
+    /// Like `appended`, for bytes that a cluster already stores. The patch is refused as busy while the file has too many
+    /// such blobs that are not folded yet.
     #[prost(message, optional, tag = "8")]
     pub appended_blob: ::core::option::Option<AppendedBlob>,
 }
@@ -557,16 +554,16 @@ pub struct MountDescription {
     /// The bytes that the mount has not published yet.
     #[prost(uint64, tag = "6")]
     pub staged_bytes: u64,
-    /// Makes the registration a WebDAV lock on `path` instead of a mount. Needs feature level 17.
+    /// Makes the registration a WebDAV lock on `path` instead of a mount.
     #[prost(message, optional, tag = "7")]
     pub lock: ::core::option::Option<PathLock>,
-    /// Absent if the recovery directory is empty. Needs feature level 20.
+    /// Absent if the recovery directory is empty.
     #[prost(message, optional, tag = "8")]
     pub unsaved: ::core::option::Option<UnsavedFiles>,
-    /// For display. Needs feature level 20.
+    /// For display.
     #[prost(bool, tag = "9")]
     pub write_back: bool,
-    /// Absent if the mount has no disk cache. Needs feature level 20.
+    /// Absent if the mount has no disk cache.
     #[prost(message, optional, tag = "10")]
     pub disk_cache: ::core::option::Option<DiskCacheUse>,
     /// Set by SetLock, and cleared when another client takes over any lock of the mount. While it stays the same, the
@@ -620,7 +617,7 @@ pub struct PathLock {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListMountsRequest {
     /// If not empty, lists instead the unexpired path locks of all users that cover this path, and with `below` those
-    /// below it. The caller needs any right at the path, and `list` or `delete` at a lock below. Needs feature level 17.
+    /// below it. The caller needs any right at the path, and `list` or `delete` at a lock below.
     #[prost(string, tag = "1")]
     pub locks_at: ::prost::alloc::string::String,
     #[prost(bool, tag = "2")]
@@ -733,7 +730,6 @@ pub struct ReturnDelegationsRequest {
     /// Each with the kind that the mount keeps.
     #[prost(message, repeated, tag = "2")]
     pub delegations: ::prost::alloc::vec::Vec<Delegation>,
-    /// Ignored below feature level 21.
     #[prost(message, optional, tag = "3")]
     pub unsent: ::core::option::Option<UnsentChanges>,
 }
@@ -863,7 +859,7 @@ pub enum DelegationKind {
     /// Trust its cache. Any change by another client recalls the delegation. Several mounts may have this kind.
     Read = 1,
     /// Store a new file only with its first content. Another client's listing, or lookup of an unused name, lowers the
-    /// delegation to READ, as does its lock since feature level 21. No other mount has a delegation above or below it.
+    /// delegation to READ, as does its lock. No other mount has a delegation above or below it.
     Create = 2,
     /// Queue all changes. Any read or lock by another client lowers the delegation to READ.
     WriteBack = 3,

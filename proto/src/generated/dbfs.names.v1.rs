@@ -126,7 +126,7 @@ pub struct Entry {
     #[prost(int64, optional, tag = "30")]
     pub directory_modified_nanos: ::core::option::Option<i64>,
 }
-/// What a file manager shows in addition to an entry. Needs feature level 17 (`HelloReply.feature_level`).
+/// What a file manager shows in addition to an entry.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EntryDetails {
     /// The files at any depth below a directory or bucket, and their size. Absent unless the caller may list all of it.
@@ -310,7 +310,7 @@ pub struct HelloReply {
     /// The smallest chunk size that a client should choose for a file of known size. Absent: use the configured size.
     #[prost(uint64, optional, tag = "8")]
     pub chunk_bytes_min: ::core::option::Option<u64>,
-    /// The feature level of the supernodes; 0 from a supernode that knows only levels below 16.
+    /// The feature level of the supernodes.
     #[prost(uint32, tag = "9")]
     pub feature_level: u32,
 }
@@ -413,7 +413,6 @@ pub struct Bucket {
     /// The caller uses the bucket through a grant or an access key, so all quota and usage fields are withheld.
     #[prost(bool, tag = "9")]
     pub usage_hidden: bool,
-    /// Absent below feature level 6.
     #[prost(message, optional, tag = "10")]
     pub cluster_policy: ::core::option::Option<ClusterPolicy>,
     /// The size limit for new files. Absent: no limit.
@@ -760,11 +759,9 @@ pub struct ListRequest {
     /// With `recursive`: also lists directories, each before its content, so that empty ones appear.
     #[prost(bool, tag = "6")]
     pub directories: bool,
-    /// Also lists the empty S3 objects that stand for their directories, as files. Below feature level 13 they are always
-    /// listed.
+    /// Also lists the empty S3 objects that stand for their directories, as files.
     #[prost(bool, tag = "7")]
     pub markers: bool,
-    /// The remaining fields need feature level 17. An older supernode ignores them.
     /// Every order but the default lists directories first, and cannot be combined with `recursive`.
     #[prost(enumeration = "ListOrder", tag = "8")]
     pub order: i32,
@@ -809,7 +806,6 @@ pub struct SearchRequest {
     /// Modified at or after, wall clock; absent: at any time.
     #[prost(uint64, optional, tag = "7")]
     pub newer_wall_millis: ::core::option::Option<u64>,
-    /// The remaining fields need feature level 17. An older supernode ignores them.
     /// Ignores letter case and Unicode form.
     #[prost(bool, tag = "8")]
     pub ignore_case: bool,
@@ -908,13 +904,13 @@ pub struct StatusReply {
     /// Requests waiting for admission at the answering supernode. Only for administrators.
     #[prost(uint64, tag = "7")]
     pub requests_queued: u64,
-    /// Only for administrators, from feature level 5.
+    /// Only for administrators.
     #[prost(message, optional, tag = "8")]
     pub access: ::core::option::Option<AccessStatus>,
-    /// Only for administrators, from feature level 6.
+    /// Only for administrators.
     #[prost(message, optional, tag = "9")]
     pub replication: ::core::option::Option<ReplicationStatus>,
-    /// Only for administrators, from feature level 6.
+    /// Only for administrators.
     #[prost(message, optional, tag = "70")]
     pub backup: ::core::option::Option<super::super::backup::v1::BackupStatus>,
     /// In order of name. Empty if the answering supernode is not the leader.
@@ -926,7 +922,7 @@ pub struct StatusReply {
     /// Collected from the reports of all groups and gateways.
     #[prost(message, repeated, tag = "60")]
     pub broken_links: ::prost::alloc::vec::Vec<BrokenLink>,
-    /// The node id of the supernode that answers; 0 from builds that do not report it.
+    /// The node id of the supernode that answers.
     #[prost(uint64, tag = "61")]
     pub answered_by: u64,
     /// Only for administrators.
@@ -941,13 +937,13 @@ pub struct StatusReply {
     /// For administrators: the number of dropped key-value stores that can be restored.
     #[prost(uint64, tag = "231")]
     pub dropped_stores: u64,
-    /// Only for administrators, from feature level 14.
+    /// Only for administrators.
     #[prost(message, optional, tag = "100")]
     pub losses: ::core::option::Option<super::super::loss::v1::LossStatus>,
-    /// Only for administrators, from feature level 18.
+    /// Only for administrators.
     #[prost(message, optional, tag = "180")]
     pub snapshots: ::core::option::Option<SnapshotStatus>,
-    /// Only for administrators, from feature level 20.
+    /// Only for administrators.
     #[prost(message, optional, tag = "200")]
     pub patches: ::core::option::Option<PatchStatus>,
     /// Only for administrators: some of the files whose folds do not finish.
@@ -1225,8 +1221,6 @@ pub struct OrderNodeReply {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GroupStatus {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub group_id: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "2")]
     pub term: u64,
     /// Absent if there is no leader.
@@ -1237,7 +1231,7 @@ pub struct GroupStatus {
     /// The target number of voters; 0 if unknown.
     #[prost(uint32, tag = "5")]
     pub voters_wanted: u32,
-    /// Whether the group spreads its voters over hosts and zones by itself. Older builds do not.
+    /// Whether the group spreads its voters over hosts and zones by itself.
     #[prost(bool, tag = "40")]
     pub spreads_voters: bool,
     /// The answering supernode has `voters: 0`, so `voters_wanted` follows the number of members.
@@ -1459,7 +1453,7 @@ pub struct ClusterStatus {
     /// The target number of voters; 0 if unknown.
     #[prost(uint32, tag = "16")]
     pub voters_wanted: u32,
-    /// The leader's setting `voters`; 0 for automatic. Absent from builds that do not spread voters over hosts and zones.
+    /// The leader's setting `voters`; 0 for automatic.
     #[prost(uint32, optional, tag = "41")]
     pub voters_configured: ::core::option::Option<u32>,
     /// Whether an erasure code or a replication factor promises to survive two failures. Only for administrators.
@@ -1572,7 +1566,6 @@ pub struct RepairStatus {
     /// The chunks that are to be copied, the most urgent first.
     #[prost(message, repeated, tag = "11")]
     pub plan: ::prost::alloc::vec::Vec<RepairStep>,
-    /// Absent if the cluster's leader runs an older build that does not report damage.
     #[prost(message, optional, tag = "30")]
     pub damage: ::core::option::Option<DamageReport>,
     /// Why `unreadable_chunks` and `damaged_versions` may be incomplete; empty if they are complete.

@@ -8,10 +8,10 @@ pub struct Command {
     /// How many files and directories one user may have. Absent: no limit.
     #[prost(uint64, optional, tag = "2")]
     pub entries_per_user_max: ::core::option::Option<u64>,
-    /// Set if a client's request caused the command. Since feature level 5.
+    /// Set if a client's request caused the command.
     #[prost(message, optional, tag = "3")]
     pub source: ::core::option::Option<super::super::audit::v1::Source>,
-    /// How many buckets one user may own. Absent: 100. Since feature level 16.
+    /// How many buckets one user may own. Absent: 100.
     #[prost(uint64, optional, tag = "4")]
     pub buckets_per_user_max: ::core::option::Option<u64>,
     /// When the leader proposed the command: nanoseconds since 1970, wall clock. Since feature level 22.
@@ -39,7 +39,6 @@ pub mod command {
         SetBucket(super::SetBucket),
         #[prost(message, tag = "15")]
         SetQuota(super::SetQuota),
-        /// Since feature level 2.
         #[prost(message, tag = "16")]
         SetRole(super::SetRole),
         #[prost(message, tag = "20")]
@@ -62,7 +61,6 @@ pub mod command {
         RecordUploads(super::RecordUploads),
         #[prost(message, tag = "29")]
         PutFile(super::PutFile),
-        /// Since feature level 3.
         #[prost(message, tag = "44")]
         BeginMoves(super::BeginMoves),
         #[prost(message, tag = "30")]
@@ -87,7 +85,6 @@ pub mod command {
         SettleRetired(super::SettleRetired),
         #[prost(message, tag = "50")]
         RotateSigningKey(super::RotateSigningKey),
-        /// Since feature level 5.
         #[prost(message, tag = "60")]
         ChangeAccess(super::ChangeAccess),
         #[prost(message, tag = "61")]
@@ -99,55 +96,44 @@ pub mod command {
         DateKeys(super::DateKeys),
         #[prost(message, tag = "70")]
         Recovery(super::Recovery),
-        /// Since feature level 6.
         #[prost(message, tag = "63")]
         ChangeReplication(super::ChangeReplication),
         #[prost(message, tag = "64")]
         PlanCopies(super::PlanCopies),
         #[prost(message, tag = "65")]
         LeaseCopies(super::LeaseCopies),
-        /// Since feature level 7.
         #[prost(message, tag = "66")]
         SaveProgress(super::SaveProgress),
         #[prost(message, tag = "90")]
         ForgetStores(super::ForgetStores),
-        /// Since feature level 20.
         #[prost(message, tag = "231")]
         ExpireStores(super::ExpireStores),
-        /// Since feature level 10.
         #[prost(message, tag = "67")]
         ChangeTiers(super::ChangeTiers),
         #[prost(message, tag = "68")]
         ForgetTier(super::ForgetTier),
-        /// Since feature level 11.
         #[prost(message, tag = "71")]
         ChangeObjects(super::ChangeObjects),
         #[prost(message, tag = "72")]
         ExpireObjects(super::ExpireObjects),
-        /// Since feature level 12.
         #[prost(message, tag = "73")]
         ConfigureBucket(super::ConfigureBucket),
-        /// Since feature level 14.
         #[prost(message, tag = "140")]
         RequireEncryption(super::RequireEncryption),
         #[prost(message, tag = "100")]
         RecordLosses(super::RecordLosses),
         #[prost(message, tag = "101")]
         WriteOff(super::WriteOff),
-        /// Since feature level 15.
         #[prost(message, tag = "150")]
         ChangeFiles(super::ChangeFiles),
         #[prost(message, tag = "151")]
         ChangeMounts(super::ChangeMounts),
-        /// Since feature level 17.
         #[prost(message, tag = "170")]
         SsoLogin(super::SsoLogin),
-        /// Since feature level 18.
         #[prost(message, tag = "180")]
         ChangeSnapshot(super::ChangeSnapshot),
         #[prost(message, tag = "181")]
         MaintainSnapshots(super::MaintainSnapshots),
-        /// Since feature level 20.
         #[prost(message, tag = "200")]
         LeaseFolds(super::LeaseFolds),
         #[prost(message, tag = "201")]
@@ -262,7 +248,7 @@ pub struct Dedupe {
     #[prost(bytes = "bytes", tag = "5")]
     pub command_digest: ::prost::bytes::Bytes,
     /// Digest of the RPC's name and request, which does not depend on the state. If set, it is stored in place of
-    /// `command_digest`, and the reply gets an `rpc_reply`. Since feature level 20.
+    /// `command_digest`, and the reply gets an `rpc_reply`.
     #[prost(bytes = "bytes", tag = "6")]
     pub request_digest: ::prost::bytes::Bytes,
     /// The part of the encoded reply that the proposer knows. Only with `request_digest`.
@@ -303,32 +289,31 @@ pub struct MetadataList {
     /// In key order.
     #[prost(message, repeated, tag = "1")]
     pub entries: ::prost::alloc::vec::Vec<Metadata>,
-    /// Only for versions and multipart uploads. Since feature level 11.
+    /// Only for versions and multipart uploads.
     #[prost(message, optional, tag = "2")]
     pub attributes: ::core::option::Option<super::super::objects::v1::Attributes>,
-    /// Only for open uploads. Since feature level 11.
+    /// Only for open uploads.
     #[prost(message, optional, tag = "3")]
     pub write: ::core::option::Option<super::super::objects::v1::Write>,
-    /// Only for directories: it was created by MakeDirectory, not as the parent of a file. Since feature level 13.
+    /// Only for directories: it was created by MakeDirectory, not as the parent of a file.
     #[prost(bool, tag = "4")]
     pub explicit: bool,
-    /// Only for versions. Absent: derived from the version's id and time. Since feature level 15.
+    /// Only for versions. Absent: derived from the version's id and time.
     #[prost(message, optional, tag = "5")]
     pub inode: ::core::option::Option<super::super::mounts::v1::Inode>,
-    /// Only for versions. Since feature level 20.
+    /// Only for versions.
     #[prost(enumeration = "super::super::mounts::v1::Growth", tag = "6")]
     pub growth: i32,
-    /// Only for versions. Since feature level 20.
+    /// Only for versions.
     #[prost(message, optional, tag = "7")]
     pub replica: ::core::option::Option<super::super::ticket::v1::ReplicaHint>,
-    /// Only for versions and directories. Since feature level 20.
+    /// Only for versions and directories.
     #[prost(message, optional, tag = "8")]
     pub arrival: ::core::option::Option<super::super::objects::v1::Arrival>,
     /// Only for versions: the commit of the change at `Inode.changed_nanos`. Since feature level 22.
     #[prost(message, optional, tag = "14")]
     pub commit: ::core::option::Option<Commit>,
-    /// Only for directories: it was created as the parent of a file, and has its entries from the directory above. Since
-    /// feature level 21.
+    /// Only for directories: it was created as the parent of a file, and has its entries from the directory above.
     #[prost(bool, tag = "9")]
     pub inherited: bool,
     /// Only for versions that a patch has made: the login of the writer's access key, or 0. Since feature level 22.
@@ -394,12 +379,12 @@ pub struct SsoLogin {
     #[prost(message, optional, tag = "10")]
     pub source: ::core::option::Option<super::super::audit::v1::Source>,
     /// If set, this claim and its value identify the user in place of `subject`. A user who is still linked by `subject`
-    /// is relinked. Since feature level 20.
+    /// is relinked.
     #[prost(string, tag = "11")]
     pub subject_claim: ::prost::alloc::string::String,
     #[prost(string, tag = "12")]
     pub claimed_subject: ::prost::alloc::string::String,
-    /// One for each of `groups`. Empty: apply derives the names. Since feature level 20.
+    /// One for each of `groups`. Empty: apply derives the names.
     #[prost(message, repeated, tag = "13")]
     pub group_names: ::prost::alloc::vec::Vec<GroupName>,
 }
@@ -523,10 +508,10 @@ pub struct OpenUpload {
     /// The command is refused if the user already has this many refused or aborted uploads in the database.
     #[prost(uint64, optional, tag = "12")]
     pub failed_per_user_max: ::core::option::Option<u64>,
-    /// Kept for the audit record of the publication. Since feature level 5.
+    /// Kept for the audit record of the publication.
     #[prost(message, optional, tag = "13")]
     pub source: ::core::option::Option<super::super::audit::v1::Source>,
-    /// Set if the upload writes an S3 object or a part. Since feature level 11.
+    /// Set if the upload writes an S3 object or a part.
     #[prost(message, optional, tag = "14")]
     pub write: ::core::option::Option<super::super::objects::v1::Write>,
 }
@@ -632,10 +617,8 @@ pub struct PublishItem {
     /// Set if the session exists only in the leader's memory.
     #[prost(message, optional, tag = "5")]
     pub opening: ::core::option::Option<Opening>,
-    /// Since feature level 20.
     #[prost(message, optional, tag = "6")]
     pub replica: ::core::option::Option<super::super::ticket::v1::ReplicaHint>,
-    /// Since feature level 21.
     #[prost(message, optional, tag = "7")]
     pub kept: ::core::option::Option<super::super::names::v1::KeptContent>,
 }
@@ -818,10 +801,10 @@ pub struct Delete {
     /// 0: the trash item expires immediately.
     #[prost(uint64, tag = "5")]
     pub trash_keep_millis: u64,
-    /// The time of a delete marker. Since feature level 11.
+    /// The time of a delete marker.
     #[prost(uint64, tag = "6")]
     pub wall_millis: u64,
-    /// Bypasses the version history. Since feature level 11.
+    /// Bypasses the version history.
     #[prost(bool, tag = "7")]
     pub permanent: bool,
     /// As in DeleteRequest. Since feature level 22.
@@ -832,7 +815,7 @@ pub struct Delete {
 pub struct ExpireTrash {
     #[prost(uint32, tag = "1")]
     pub limit: u32,
-    /// Purges the trash of one bucket, instead of releasing the expired items of all. Since feature level 21.
+    /// Purges the trash of one bucket, instead of releasing the expired items of all.
     #[prost(message, optional, tag = "2")]
     pub purge: ::core::option::Option<PurgeForDisks>,
     /// The trash period of buckets that have none of their own. Since feature level 22.
@@ -863,7 +846,7 @@ pub struct RestoreTrash {
     pub to: ::prost::alloc::string::String,
     #[prost(uint64, tag = "4")]
     pub wall_millis: u64,
-    /// Restores only the part of a deleted directory that was at this path. Empty: the whole item. Feature level 4.
+    /// Restores only the part of a deleted directory that was at this path. Empty: the whole item.
     #[prost(string, tag = "5")]
     pub part: ::prost::alloc::string::String,
 }
@@ -878,7 +861,7 @@ pub struct Restored {
     #[prost(bool, tag = "3")]
     pub incomplete: bool,
 }
-/// The reply to Rename if the file's new path differs from `to`. Since feature level 13.
+/// The reply to Rename if the file's new path differs from `to`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Renamed {
     #[prost(string, tag = "1")]
@@ -895,7 +878,7 @@ pub struct EmptyTrash {
     /// depends only on the number of items.
     #[prost(uint64, repeated, tag = "4")]
     pub trash_ids: ::prost::alloc::vec::Vec<u64>,
-    /// If an item is a directory above `path`, expires only the part of it at `path`. Needs feature level 4.
+    /// If an item is a directory above `path`, expires only the part of it at `path`.
     #[prost(bool, tag = "5")]
     pub parts: bool,
 }
@@ -1014,7 +997,6 @@ pub mod change_access {
         CreateKey(super::CreateKey),
         #[prost(uint64, tag = "19")]
         RevokeKey(u64),
-        /// Since feature level 7.
         #[prost(message, tag = "20")]
         CreateShare(super::CreateShare),
         #[prost(uint64, tag = "21")]
@@ -1022,17 +1004,15 @@ pub mod change_access {
         /// The id of a share link. The caller's login has the same id.
         #[prost(uint64, tag = "22")]
         CountDownload(u64),
-        /// Since feature level 8.
         #[prost(message, tag = "23")]
         CreateStore(super::CreateStore),
         #[prost(message, tag = "24")]
         UpdateStore(super::UpdateStore),
         #[prost(string, tag = "25")]
         DropStore(::prost::alloc::string::String),
-        /// Since feature level 14. Gives the name, owner and grants of a lost store to another store. Ignores `owner`.
+        /// Gives the name, owner and grants of a lost store to another store. Ignores `owner`.
         #[prost(message, tag = "130")]
         ReplaceStore(super::CreateStore),
-        /// Since feature level 20.
         #[prost(message, tag = "231")]
         RestoreStore(super::RestoreStore),
         #[prost(message, tag = "232")]
@@ -1133,7 +1113,6 @@ pub struct UpdateBucket {
     pub quota_bytes: ::core::option::Option<u64>,
     #[prost(bool, optional, tag = "5")]
     pub audit_reads: ::core::option::Option<bool>,
-    /// Since feature level 7.
     #[prost(message, optional, tag = "6")]
     pub max_file_size: ::core::option::Option<SizeLimit>,
     #[prost(message, optional, tag = "7")]
@@ -1170,7 +1149,6 @@ pub struct ChangeGrant {
     pub add: u32,
     #[prost(uint32, tag = "5")]
     pub remove: u32,
-    /// Since feature level 16.
     #[prost(bool, tag = "6")]
     pub to_everyone: bool,
     /// Since feature level 22.
@@ -1192,7 +1170,6 @@ pub struct CreateKey {
     pub key_id: u64,
     #[prost(bytes = "bytes", tag = "6")]
     pub secret: ::prost::bytes::Bytes,
-    /// Since feature level 16.
     #[prost(string, tag = "7")]
     pub name: ::prost::alloc::string::String,
     /// The id and the secret that an administrator chose. Clients use them instead of the random ones.
@@ -1247,7 +1224,6 @@ pub mod change_replication {
         /// 0: no limit.
         #[prost(uint64, tag = "6")]
         BytesPerSecondMax(u64),
-        /// Since feature level 9.
         #[prost(message, tag = "7")]
         Link(super::LinkClusters),
     }
@@ -1263,7 +1239,7 @@ pub struct ChangeTiers {
     pub tier_id: u64,
     #[prost(bytes = "bytes", tag = "4")]
     pub secret: ::prost::bytes::Bytes,
-    /// The new tier's location is empty, so rebuilt groups may write to it at once. Feature level 14.
+    /// The new tier's location is empty, so rebuilt groups may write to it at once.
     #[prost(bool, tag = "120")]
     pub is_empty: bool,
 }
@@ -1381,7 +1357,7 @@ pub struct WriteOff {
     #[prost(message, repeated, tag = "3")]
     pub holders: ::prost::alloc::vec::Vec<super::super::loss::v1::Holder>,
 }
-/// Backups, and the steps after the rebuild of a group. Feature level 6.
+/// Backups, and the steps after the rebuild of a group.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Recovery {
     /// The cluster that the step concerns, if any.
@@ -1415,15 +1391,15 @@ pub mod recovery {
         Confirm(super::Done),
         #[prost(message, tag = "8")]
         AdoptCopies(super::AdoptCopies),
-        /// Keeps those of the cluster's versions for `adopt_files` that are recoverable. Feature level 14.
+        /// Keeps those of the cluster's versions for `adopt_files` that are recoverable.
         #[prost(message, tag = "110")]
         StageAdoptions(super::AdoptCopies),
         #[prost(message, tag = "111")]
         AdoptFiles(super::AdoptFiles),
-        /// Withdraws the confirmation, because more content from the lost history has appeared. Feature level 20.
+        /// Withdraws the confirmation, because more content from the lost history has appeared.
         #[prost(message, tag = "112")]
         Reopen(super::Done),
-        /// The cluster reports an unconfirmed divergence. Feature level 20.
+        /// The cluster reports an unconfirmed divergence.
         #[prost(message, tag = "30")]
         ClusterDiverged(super::Done),
         /// A cluster has reported on this timeline while its original was running. Feature level 22.
@@ -1431,7 +1407,7 @@ pub mod recovery {
         TrialTimeline(u64),
     }
 }
-/// Gives names to the oldest of the staged versions. Feature level 14.
+/// Gives names to the oldest of the staged versions.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AdoptFiles {
     /// The administrator who receives `lost+found`.
@@ -1465,10 +1441,10 @@ pub struct CreateShare {
     pub key_id: u64,
     #[prost(bytes = "bytes", tag = "7")]
     pub key_secret: ::prost::bytes::Bytes,
-    /// As in dbfs.access.v1.CreateShareRequest. Since feature level 13.
+    /// As in dbfs.access.v1.CreateShareRequest.
     #[prost(bool, tag = "8")]
     pub explicit_lifetime: bool,
-    /// PHC string; empty for a link without a password. Since feature level 17.
+    /// PHC string; empty for a link without a password.
     #[prost(string, tag = "9")]
     pub password_hash: ::prost::alloc::string::String,
 }
@@ -1555,7 +1531,7 @@ pub struct ExpireStores {
     #[prost(uint64, tag = "1")]
     pub window_millis: u64,
 }
-/// Forgets purged stores once their cluster has committed the drop. Since feature level 8.
+/// Forgets purged stores once their cluster has committed the drop.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForgetStores {
     #[prost(bytes = "bytes", tag = "1")]
@@ -1631,7 +1607,7 @@ pub struct ChangeFiles {
     /// The size limit of one inline file.
     #[prost(uint64, tag = "8")]
     pub inline_file_bytes_max: u64,
-    /// The limit on all patches together. Since feature level 20.
+    /// The limit on all patches together.
     #[prost(uint64, tag = "9")]
     pub patch_bytes_max: u64,
 }
@@ -1835,10 +1811,9 @@ pub mod change_machines {
         Remove(::prost::alloc::string::String),
         #[prost(message, tag = "15")]
         RevokeKeys(super::RevokeServerKeys),
-        /// Since feature level 21: the id of an invitation.
+        /// The id of an invitation.
         #[prost(string, tag = "16")]
         Withdraw(::prost::alloc::string::String),
-        /// Since feature level 21.
         #[prost(message, tag = "17")]
         ChangeSetting(super::super::super::machines::v1::ChangeSettingRequest),
     }
@@ -1922,10 +1897,9 @@ pub struct MachineReport {
     /// The digest of the latest ca.pem that the machine has trusted while all of its certificates were from that CA.
     #[prost(bytes = "bytes", tag = "4")]
     pub followed_ca: ::prost::bytes::Bytes,
-    /// Since feature level 21.
     #[prost(message, optional, tag = "5")]
     pub configuration: ::core::option::Option<super::super::machines::v1::Configuration>,
-    /// Since feature level 21: the machine may restart its processes to apply the installation's settings.
+    /// The machine may restart its processes to apply the installation's settings.
     #[prost(bool, tag = "6")]
     pub may_restart: bool,
 }

@@ -53,9 +53,6 @@ pub struct HeartbeatRequest {
     pub load: ::core::option::Option<super::super::names::v1::Load>,
     #[prost(message, repeated, tag = "5")]
     pub disks: ::prost::alloc::vec::Vec<DiskReport>,
-    /// The highest epoch which the node has made durable.
-    #[prost(uint64, tag = "6")]
-    pub epoch_seen: u64,
     /// Completed drop orders: their tombstones are durable.
     #[prost(bytes = "bytes", repeated, tag = "7")]
     pub dropped_replicas: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,

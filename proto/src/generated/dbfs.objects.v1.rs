@@ -43,7 +43,7 @@ pub struct Retention {
     #[prost(uint64, tag = "3")]
     pub until_millis: u64,
 }
-/// What an imported version or delete marker was in the store that it came from. Since feature level 20.
+/// What an imported version or delete marker was in the store that it came from.
 ///
 /// Only an administrator may write it. An import is refused with E_EXISTS if the key already has the version, and with
 /// E_PRECONDITION if its position is outdated, or if it would replace a version that is newer or has another source.
@@ -113,7 +113,7 @@ pub struct Attributes {
     /// The number of other versions whose content makes up this one; 0 if it has its own content.
     #[prost(uint32, tag = "12")]
     pub extents: u32,
-    /// As in dbfs.names.v1.Entry. Since feature level 20.
+    /// As in dbfs.names.v1.Entry.
     #[prost(bytes = "bytes", tag = "13")]
     pub patch_digest: ::prost::bytes::Bytes,
 }
@@ -195,21 +195,21 @@ pub struct Write {
     pub multipart_id: ::core::option::Option<u64>,
     #[prost(uint32, tag = "4")]
     pub part_number: u32,
-    /// If set, the upload writes the file at its path, and `key` is ignored. Since feature level 13.
+    /// If set, the upload writes the file at its path, and `key` is ignored.
     #[prost(message, optional, tag = "5")]
     pub by_path: ::core::option::Option<ByPath>,
-    /// Set if a mount writes the file. The other fields are then ignored. Since feature level 15.
+    /// Set if a mount writes the file. The other fields are then ignored.
     #[prost(message, optional, tag = "6")]
     pub mount: ::core::option::Option<super::super::mounts::v1::MountWrite>,
     /// Set by a writer that has not read the bucket's settings. The write is refused with E_BUCKET_STATE unless this field
-    /// says whether versioning is enabled, and the bucket does not require encryption. Since feature level 16.
+    /// says whether versioning is enabled, and the bucket does not require encryption.
     #[prost(bool, optional, tag = "7")]
     pub assumes_versioning: ::core::option::Option<bool>,
     /// The upload changes no file. Its version has no name, and expires unless a patch appends it to a file. The other
-    /// fields are ignored. Since feature level 21.
+    /// fields are ignored.
     #[prost(bool, tag = "8")]
     pub for_append: bool,
-    /// For the change feed: the upload serves an S3 POST, or a CopyObject. Since feature level 20.
+    /// For the change feed: the upload serves an S3 POST, or a CopyObject.
     #[prost(bool, tag = "14")]
     pub from_form: bool,
     #[prost(bool, tag = "15")]
@@ -265,7 +265,7 @@ pub struct BucketSettings {
     /// S3 writes are refused unless all servers encrypt their data.
     #[prost(bool, tag = "4")]
     pub requires_encryption: bool,
-    /// A write that would exceed a quota purges the bucket's oldest trash. Set in buckets created at this level or later.
+    /// A write that would exceed a quota purges the bucket's oldest trash. Set in buckets created since level 13.
     #[prost(bool, tag = "5")]
     pub purges_trash: bool,
     /// How long deleted and replaced files stay in the trash; 0: not at all. Absent: `supernode.timings.trash_keep`.
@@ -277,16 +277,14 @@ pub struct BucketSettings {
     /// The longest lifetime of a share link, counted from its creation. Absent: no limit.
     #[prost(uint64, optional, tag = "8")]
     pub link_millis_max: ::core::option::Option<u64>,
-    /// Since feature level 16.
     #[prost(message, optional, tag = "9")]
     pub public_access_block: ::core::option::Option<PublicAccessBlock>,
-    /// Since feature level 18.
     #[prost(message, optional, tag = "10")]
     pub snapshots: ::core::option::Option<SnapshotSchedule>,
-    /// Since feature level 19. Absent: no erasure coding.
+    /// Absent: no erasure coding.
     #[prost(message, optional, tag = "11")]
     pub erasure: ::core::option::Option<super::super::erasure::v1::Policy>,
-    /// Since feature level 20. As in `BucketConfig`.
+    /// As in `BucketConfig`.
     #[prost(bool, tag = "12")]
     pub accept_lower_tolerance: bool,
     #[prost(bool, tag = "13")]
@@ -355,7 +353,7 @@ pub struct LifecycleRule {
     /// Aborts unfinished multipart uploads after this many days.
     #[prost(uint32, optional, tag = "13")]
     pub abort_days: ::core::option::Option<u32>,
-    /// Since feature level 16. Absent: the rule is returned in its shortest form.
+    /// Absent: the rule is returned in its shortest form.
     #[prost(message, optional, tag = "14")]
     pub form: ::core::option::Option<LifecycleForm>,
 }
@@ -409,7 +407,6 @@ pub struct BucketRules {
     /// The text of the S3 policy from which the grants to everyone were made. Any other change of them clears it.
     #[prost(string, tag = "4")]
     pub policy: ::prost::alloc::string::String,
-    /// Since feature level 20.
     #[prost(message, repeated, tag = "5")]
     pub notifications: ::prost::alloc::vec::Vec<super::super::webhooks::v1::Rule>,
 }
@@ -523,8 +520,8 @@ pub struct GetObjectRequest {
     /// If set, the reply says how to read the content at this offset.
     #[prost(uint64, optional, tag = "4")]
     pub read_offset: ::core::option::Option<u64>,
-    /// From feature level 13, selects the file at this path instead of the key. The version is then found and refused as
-    /// in Names.Resolve, so it may be in the trash. Lower levels ignore the path, and refuse an empty key as invalid.
+    /// Selects the file at this path instead of the key. The version is then found and refused as in Names.Resolve, so it
+    /// may be in the trash.
     #[prost(string, tag = "5")]
     pub path: ::prost::alloc::string::String,
     /// As in OpenUploadRequest.
@@ -535,7 +532,7 @@ pub struct GetObjectRequest {
     pub patch_bytes_max: u32,
     /// The version id as an S3 client has sent it. If a version of the key was imported with this id, it is selected in
     /// place of `version`. `version` must be set too, and then selects no version that shows another id. Ignored with
-    /// `path`, and below feature level 20.
+    /// `path`.
     #[prost(string, tag = "8")]
     pub version_id: ::prost::alloc::string::String,
     /// Asks for `arrival` in the reply. Ignored with `version`.
@@ -797,18 +794,17 @@ pub mod change {
         CompleteMultipart(super::CompleteMultipart),
         #[prost(uint64, tag = "22")]
         AbortMultipart(u64),
-        /// Like `create_multipart`, with an origin, which earlier servers would ignore there. Its position is checked again
-        /// at completion, and its parts have no minimum size. Since feature level 20.
+        /// Like `create_multipart`, with an origin. Its position is checked again at completion, and its parts have no
+        /// minimum size.
         #[prost(message, tag = "23")]
         ImportMultipart(super::Description),
-        /// Adds a delete marker. Since feature level 20.
+        /// Adds a delete marker.
         #[prost(message, tag = "24")]
         ImportMarker(super::Origin),
-        /// Since feature level 20.
         #[prost(message, tag = "25")]
         CompleteImport(super::CompleteImport),
         /// Sets the tags, retention and legal hold of a version from the source in `origin`, and bypasses governance.
-        /// Refused with E_PRECONDITION if the version is `edited`. Since feature level 20.
+        /// Refused with E_PRECONDITION if the version is `edited`.
         #[prost(message, tag = "26")]
         ImportAttributes(super::Attributes),
         /// Admin: makes `FindImport` report versions that this bucket has not imported itself. Their digests
@@ -838,7 +834,6 @@ pub mod change {
         SetCors(super::CorsRules),
         #[prost(message, tag = "38")]
         SetBucketTags(super::Tags),
-        /// Since feature level 16.
         #[prost(message, tag = "39")]
         SetPolicy(super::SetPolicy),
         /// Adds or removes the ACL `public-read`: a grant of `list` and `read` to everyone at the bucket.
@@ -846,8 +841,8 @@ pub mod change {
         SetPublicAcl(bool),
         #[prost(message, tag = "41")]
         SetPublicAccessBlock(super::SetPublicAccessBlock),
-        /// Since feature level 20. Replaces the notification rules for all later changes. Unless the list is empty, it also
-        /// needs the right `list` at the bucket, and turns the change feed on.
+        /// Replaces the notification rules for all later changes. Unless the list is empty, it also needs the right `list`
+        /// at the bucket, and turns the change feed on.
         #[prost(message, tag = "45")]
         SetNotifications(super::super::super::webhooks::v1::Rules),
     }
@@ -873,8 +868,8 @@ pub struct CopyObject {
     #[prost(message, optional, tag = "3")]
     pub description: ::core::option::Option<Description>,
 }
-/// Like CopyObject, but by path. The copy keeps the source's metadata, headers and tags. From feature level 13, it also
-/// keeps the end of the source's key if both paths end in the same alias.
+/// Like CopyObject, but by path. The copy keeps the source's metadata, headers and tags. It also keeps the end of the
+/// source's key if both paths end in the same alias.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CopyFile {
     #[prost(string, tag = "1")]

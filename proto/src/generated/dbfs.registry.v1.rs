@@ -191,7 +191,6 @@ pub struct HeartbeatReply {
     /// The ids of the `stores` that existed before a group was rebuilt. The cluster must not create these anew.
     #[prost(uint64, repeated, tag = "130")]
     pub earlier_stores: ::prost::alloc::vec::Vec<u64>,
-    /// Absent below feature level 10.
     #[prost(message, optional, tag = "14")]
     pub tiers: ::core::option::Option<super::super::tier::v1::Definitions>,
     /// The supernodes hold patches: call PollFolds.
@@ -267,7 +266,7 @@ pub struct TicketRulesRequest {
     pub revocations_known: u64,
     #[prost(message, optional, tag = "45")]
     pub affiliation: ::core::option::Option<Affiliation>,
-    /// Refused if another cluster is registered under the name. Empty from builds that do not send it.
+    /// Refused if another cluster is registered under the name.
     #[prost(bytes = "bytes", tag = "46")]
     pub cluster_id: ::prost::bytes::Bytes,
     /// Asks for `TicketRules.graph`.

@@ -45,8 +45,7 @@ pub mod body {
         Upload(super::Upload),
         #[prost(message, tag = "6")]
         Read(super::Read),
-        /// The token of an access key. Older supernodes cannot enforce a key's limits, so this separate `purpose` makes them
-        /// reject the token.
+        /// The token of an access key.
         #[prost(message, tag = "9")]
         KeySession(super::Session),
         #[prost(message, tag = "10")]

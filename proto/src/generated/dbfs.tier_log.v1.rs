@@ -40,7 +40,6 @@ pub mod step {
         Forget(super::Objects),
         #[prost(message, tag = "11")]
         EndVerification(super::EndVerification),
-        /// Feature level 10.
         #[prost(message, tag = "12")]
         Scrubbed(super::Scrubbed),
     }
@@ -61,10 +60,10 @@ pub struct Assignment {
     /// Absent: the replicas are kept.
     #[prost(uint64, optional, tag = "3")]
     pub move_in_millis: ::core::option::Option<u64>,
-    /// Its `after_millis` counts from now. Absent: no erasure coding. Feature level 9.
+    /// Its `after_millis` counts from now. Absent: no erasure coding.
     #[prost(message, optional, tag = "4")]
     pub erasure: ::core::option::Option<super::super::erasure::v1::Policy>,
-    /// As in `BucketConfig`. Feature level 10.
+    /// As in `BucketConfig`.
     #[prost(bool, tag = "5")]
     pub accept_lower_tolerance: bool,
 }
@@ -90,7 +89,7 @@ pub struct Verified {
     /// How long dropped replicas stay readable.
     #[prost(uint64, tag = "3")]
     pub drop_delay_millis: u64,
-    /// No chunk is moved, because the object is not verified in the replica bucket. Feature level 10.
+    /// No chunk is moved, because the object is not verified in the replica bucket.
     #[prost(bool, tag = "4")]
     pub keeps_replicas: bool,
 }

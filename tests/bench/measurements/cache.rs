@@ -39,5 +39,5 @@ pub(crate) async fn shared_cache_speedup(run: &Run) {
         let [without, with] = [0, 1].map(|at| median(rounds.iter().map(|round| round[at])));
         println!("{:4} KiB: {without:.0} reads per second from the nodes, {with:.0} with the cache", bytes >> 10);
     }
-    println!("{:?}", cached.cache_counts());
+    println!("{:?}", cached.connection().cache_counts());
 }

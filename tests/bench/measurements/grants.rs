@@ -76,23 +76,23 @@ impl Setup {
         let mut clients = Vec::new();
         for name in USERS {
             let user = NewUser { name: name.to_owned(), password: PASSWORD.to_owned(), role: Role::User, quota: None };
-            admin.create_user(user).await.unwrap();
+            admin.users().add(user).await.unwrap();
             let settings = Settings::new(vec![installation.processes[0].control.clone()], &ca);
             let client = Client::connect(settings).await.unwrap();
             client.login(name, PASSWORD).await.unwrap();
             clients.push(client);
         }
         let group = |number: usize| format!("group-{}", number % groups);
-        fill(groups, async |number| admin.create_group(&group(number)).await.unwrap()).await;
+        fill(groups, async |number| admin.groups().create(&group(number)).await.unwrap()).await;
         for number in (0..groups).step_by(groups.div_ceil(GROUPS_OF_GRANTEE)) {
-            admin.change_members(&group(number), &["grantee".to_owned()], &[]).await.unwrap();
+            admin.groups().change_members(&group(number), &["grantee".to_owned()], &[]).await.unwrap();
         }
         fill(grants, async |number| {
             let path = format!("/owner/projects/{}", number / GRANTS_PER_DIRECTORY).parse().unwrap();
-            admin.change_grant(&path, &Grantee::Group(group(number)), Rights::ALL, Rights::NONE).await.unwrap();
+            admin.grants().change(&path, &Grantee::Group(group(number)), Rights::ALL, Rights::NONE).await.unwrap();
         })
         .await;
-        assert_eq!(admin.list_grants(&RemotePath::root()).all().await.unwrap().len(), grants);
+        assert_eq!(admin.grants().list(&RemotePath::root()).all().await.unwrap().len(), grants);
         fill(STAT_FILES, async |number| store(admin, &file(number), 1024).await).await;
         Self { clients, next_file: Cell::new(STAT_FILES), _installation: installation }
     }

@@ -139,7 +139,7 @@ async fn measure_browsing(client: &Client) {
     for pattern in ["ZEBRA", "no such name", "JPG 0765432", "img 4711", "img 471", "*.JPG"] {
         let query = SearchQuery { pattern: pattern.to_owned(), page_entries_max, ..SearchQuery::default() };
         print_median(&format!("first 100 entries with -iwd {pattern}"), async || {
-            let (mut pages, mut found) = (client.search_with(&RemotePath::root(), query.clone(), loose), 0);
+            let (mut pages, mut found) = (client.files().search_with(&RemotePath::root(), query.clone(), loose), 0);
             while found < 100
                 && let Some(page) = pages.next_page().await.unwrap()
             {
@@ -152,7 +152,7 @@ async fn measure_browsing(client: &Client) {
         let mut sorted = BrowseOptions::default();
         (sorted.order, sorted.descending, sorted.details) = (Some(order), true, true);
         print_median(&format!("first 1000 of 100,000 files by {order:?}"), async || {
-            let mut pages = client.browse(&"/admin/large".parse().unwrap(), ListOptions::default(), sorted);
+            let mut pages = client.files().browse(&"/admin/large".parse().unwrap(), ListOptions::default(), sorted);
             pages.next_page().await.unwrap();
             assert_eq!(pages.total(), Some(100_000));
         })

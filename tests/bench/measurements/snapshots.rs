@@ -50,7 +50,7 @@ pub(crate) async fn measure_snapshots(run: &Run) {
         fill(FILES, async |number| store(client, &file(bucket, number), FILE_BYTES).await).await;
     }
     for round in 0..SNAPSHOTS {
-        client.create_snapshot(BUCKETS[1], Some(&format!("s{round}")), None).await.unwrap();
+        client.snapshots().create(BUCKETS[1], Some(&format!("s{round}")), None).await.unwrap();
         for bucket in BUCKETS {
             let changed = |number| file(bucket, (round * CHANGES_PER_SNAPSHOT + number) * 7919 % FILES);
             fill(CHANGES_PER_SNAPSHOT, async |number| store(client, &changed(number), FILE_BYTES).await).await;
@@ -62,7 +62,7 @@ pub(crate) async fn measure_snapshots(run: &Run) {
     client.delete(&"/snapshots/data".parse().unwrap(), options).await.unwrap();
     let clock = Clock::real();
     let begun = clock.now();
-    let restore = client.restore_snapshot(&"/snapshots@s0".parse().unwrap(), None).await.unwrap();
+    let restore = client.snapshots().restore(&"/snapshots@s0".parse().unwrap(), None).await.unwrap();
     let (files, lasted) = (restore.restored_files, clock.now().since(begun));
     println!("restored {files} files in {lasted:.1?}, {:.0}/s", files as f64 / lasted.as_secs_f64());
 }
@@ -71,12 +71,12 @@ async fn measure_large_bucket() {
     let installation = start_with_names("1000000").await;
     let client = &connect(&installation).await;
     let create = latency(21, async |number| {
-        client.create_snapshot("admin", Some(&format!("s{number}")), None).await.unwrap();
+        client.snapshots().create("admin", Some(&format!("s{number}")), None).await.unwrap();
     });
     println!("snapshot of 1,000,000 files: {:.1} ms", create.await.p50);
     fill(10, async |number| store(client, &format!("/admin/{:05}/new", number * 97).parse().unwrap(), 1).await).await;
     let diff = latency(21, async |_| {
-        let page = client.diff_snapshots(&DiffRequest::new("admin", Some("s20"), None), None).await.unwrap();
+        let page = client.snapshots().diff(&DiffRequest::new("admin", Some("s20"), None), None).await.unwrap();
         assert_eq!((page.differences.len(), page.next_page_token), (10, None));
     });
     println!("diff of 10 changes among them: {:.1} ms", diff.await.p50);
@@ -90,7 +90,7 @@ async fn compare_rates(client: &Client, rounds: usize) {
         let mut rates = vec![[0.0; 2]; rounds];
         for (round, pair) in rates.iter_mut().enumerate() {
             if matches!(operation, Operation::Overwrite | Operation::Create) {
-                client.create_snapshot(BUCKETS[1], None, None).await.unwrap();
+                client.snapshots().create(BUCKETS[1], None, None).await.unwrap();
             }
             for side in [round % 2, 1 - round % 2] {
                 let next = || counters[side].replace(counters[side].get() + 1);

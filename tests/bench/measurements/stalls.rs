@@ -93,7 +93,7 @@ pub(crate) async fn background_work_cost(run: &Run, work: &str) {
     for number in 0..if work == "heal" { 128 } else { 48 } {
         upload(number).await;
     }
-    let repair = async || client.status().await.unwrap().clusters.remove(0).repair;
+    let repair = async || client.monitoring().status().await.unwrap().clusters.remove(0).repair;
     if work == "heal" {
         let victim = &installation.follower_of("alpha");
         installation.process(victim).kill();

@@ -232,9 +232,9 @@ async fn protected_volume_stays_usable(driver: &Driver) {
     };
     let admin = clients::connect(&driver.installation).await;
 
-    admin.create_snapshot(id, Some("kept"), None).await.unwrap();
+    admin.snapshots().create(id, Some("kept"), None).await.unwrap();
     assert_refused("snapshots").await;
-    admin.delete_snapshot(id, "kept").await.unwrap();
+    admin.snapshots().delete(id, "kept").await.unwrap();
 
     let set_hold = |on| {
         let action = Some(objects::change::Action::SetLegalHold(on));
@@ -303,7 +303,7 @@ async fn controller_starts_before_the_servers_and_outlives_its_token_and_the_adm
     // This login is issued before tokens become short-lived.
     let operator = clients::connect(&installation).await;
     let user = NewUser { name: "operator".into(), password: "a password".into(), role: Role::Admin, quota: None };
-    operator.create_user(user).await.unwrap();
+    operator.users().add(user).await.unwrap();
     operator.login("operator", "a password").await.unwrap();
     installation.process("supernode-1").kill();
     let mut driver = Driver::start(installation).await;
@@ -312,8 +312,8 @@ async fn controller_starts_before_the_servers_and_outlives_its_token_and_the_adm
 
     driver.installation.restart("supernode-1", &[("DBFS__SUPERNODE__TIMINGS__TOKEN_LIFETIME", "5s")]);
     let id = driver.create_plain("pvc-early").await;
-    operator.set_password(Some("admin"), "another password").await.unwrap();
-    operator.logout(Some("csi-controller")).await.unwrap();
+    operator.users().set_password(Some("admin"), "another password").await.unwrap();
+    operator.users().logout(Some("csi-controller")).await.unwrap();
     driver.delete(&id).await.unwrap();
 
     signal(driver.process.0.id(), "TERM");

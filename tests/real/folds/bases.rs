@@ -91,10 +91,10 @@ async fn shared_cache_never_hides_a_patch() {
     fixture.client = connect_with(&fixture.installation, redis.settings(Duration::from_secs(1))).await;
     fixture.upload(FILE, 50_000).await;
     for offset in [5, 50_000] {
-        let hits = fixture.client.cache_counts().unwrap().hits;
+        let hits = fixture.client.connection().cache_counts().unwrap().hits;
         eventually("a read from the cache", async || {
             fixture.assert_readable(FILE).await;
-            fixture.client.cache_counts().unwrap().hits > hits
+            fixture.client.connection().cache_counts().unwrap().hits > hits
         })
         .await;
         fixture.write(FILE, offset, 10).await;

@@ -55,7 +55,7 @@ async fn forwarded_address_counts_only_from_a_gateway() {
         let (name, client) = (caller.name, link(caller, supernode).client(None, address(7)));
         client.login("ann", PASSWORD).await.unwrap();
         let record = until("the login's record", || {
-            admin.rows("audit").into_iter().find(|record| record["request_id"] == client.trace_id())
+            admin.rows("audit").into_iter().find(|record| record["request_id"] == client.connection().trace_id())
         });
         assert_eq!(record["address"], expected, "{name}");
     }
@@ -69,8 +69,8 @@ async fn forwarded_address_counts_only_from_a_gateway() {
     // The delay affects neither the account at its usual address, nor another account at the guesser's address.
     let token = ann.login("ann", PASSWORD).await.unwrap().token;
     bob.login("bob", PASSWORD).await.unwrap();
-    assert_eq!(guesser.whoami().await.unwrap_err().kind(), Kind::Denied);
-    assert_ne!(ann.trace_id(), bob.trace_id());
+    assert_eq!(guesser.users().whoami().await.unwrap_err().kind(), Kind::Denied);
+    assert_ne!(ann.connection().trace_id(), bob.connection().trace_id());
 
     let path = "/ann/file".parse().unwrap();
     ann.upload(Source::bytes(vec![7; 300_000]), &path, UploadOptions::default()).await.unwrap();
@@ -106,7 +106,7 @@ async fn status_follows_a_gateway_through_failover_silence_and_stop() {
     installation.process(&leader).kill();
     let url = eventually("the gateway to register with the new leader", async || {
         link.heartbeat(&report).await.ok()?;
-        client.gateway_url().await.ok()?
+        client.connection().gateway_url().await.ok()?
     })
     .await;
     assert_eq!(url, report.url);
@@ -121,7 +121,7 @@ async fn status_follows_a_gateway_through_failover_silence_and_stop() {
         (text.contains("gateway web has sent no heartbeat") && silent > 0.0).then_some(())
     })
     .await;
-    assert_eq!(client.gateway_url().await.unwrap(), None);
+    assert_eq!(client.connection().gateway_url().await.unwrap(), None);
 
     report.stopping = true;
     eventually("the last heartbeat", async || link.heartbeat(&report).await).await;

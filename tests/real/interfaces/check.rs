@@ -31,7 +31,7 @@ impl Bucket {
 
     /// Also records the version and the time that the servers chose for each new file.
     fn check_history(&mut self) {
-        let mut pages = self.client.versions_below(&self.path(""), None);
+        let mut pages = self.client.versions().list_below(&self.path(""), None);
         let listed = block_on(pages.next_page()).unwrap().unwrap_or_default();
         let shown: Vec<_> =
             listed.iter().map(|it| (&it.key, it.latest, (!it.delete_marker).then_some(it.size.get()))).collect();

@@ -137,7 +137,7 @@ impl Bucket {
             return self.check_refusal(names.len() * file.size);
         }
         let links = self.model.links.clone();
-        let history = block_on(self.client.versions_below(&self.path(""), None).all()).unwrap();
+        let history = block_on(self.client.versions().list_below(&self.path(""), None).all()).unwrap();
         for name in &names {
             if file.is_edited() {
                 self.model.sharing.extend(self.model.current(name).unwrap().version);

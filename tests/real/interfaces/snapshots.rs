@@ -19,7 +19,8 @@ impl Bucket {
         let name = self.pick(self.snapshots.keys().cloned());
         println!("snapshot step {number}: {name:?}");
         let Some(name) = name.filter(|_| !number.is_multiple_of(4)) else {
-            let taken = block_on(self.client.create_snapshot(&self.name, Some(&format!("s{number}")), None)).unwrap();
+            let taken =
+                block_on(self.client.snapshots().create(&self.name, Some(&format!("s{number}")), None)).unwrap();
             return self.record_snapshot(taken.name);
         };
         let view = self.view(&name);
@@ -31,13 +32,13 @@ impl Bucket {
         self.check_diff(Some(&name), None);
         self.check_diff(self.pick(self.snapshots.keys().map(Some).chain([None])).unwrap(), Some(&name));
         if number % 4 == 3 {
-            block_on(self.client.delete_snapshot(&self.name, &name)).unwrap();
+            block_on(self.client.snapshots().delete(&self.name, &name)).unwrap();
             self.snapshots.remove(&name);
             assert_eq!(view.mount.list(""), Err(mount::Errno::STALE));
         } else {
             self.restore(&view, number % 4 == 1);
         }
-        let listed = block_on(self.client.snapshots(&self.name)).unwrap().snapshots;
+        let listed = block_on(self.client.snapshots().list(&self.name)).unwrap().snapshots;
         let listed: BTreeMap<_, _> = listed.iter().map(|it| (&it.name, it.size.get() as usize)).collect();
         assert_eq!(listed, self.snapshots.iter().map(|(name, model)| (name, model.held_bytes())).collect());
     }
@@ -72,7 +73,7 @@ impl Bucket {
         let shared = view.model.directories.keys().filter(|path| self.model.directories.contains_key(*path));
         let prefix = self.pick(shared.filter(|_| prefers_directory)).map(|path| format!("{path}/")).unwrap_or_default();
         println!("restoring {}", view.path(&prefix));
-        let restore = block_on(self.client.restore_snapshot(&view.path(&prefix), None)).unwrap();
+        let restore = block_on(self.client.snapshots().restore(&view.path(&prefix), None)).unwrap();
         self.record_snapshot(restore.undo_snapshot);
         self.model.restore(&view.model, &prefix);
     }
@@ -80,7 +81,7 @@ impl Bucket {
     /// The differences must explain every entry of both states, and name no unchanged one. `None` is the live state.
     fn check_diff(&self, from: Option<&String>, to: Option<&String>) {
         let request = DiffRequest::new(&self.name, from.map(String::as_str), to.map(String::as_str));
-        let mut page = block_on(self.client.diff_snapshots(&request, None)).unwrap();
+        let mut page = block_on(self.client.snapshots().diff(&request, None)).unwrap();
         assert_eq!(page.next_page_token, None);
         // A mount with a queue stores the time of a directory in its metadata.
         page.differences.retain(|it| !(self.mode.has_queue() && it.directory && it.kind == DifferenceKind::Changed));

@@ -214,7 +214,7 @@ impl Bucket {
             self.record(key, file, is_accepted);
         } else if let Some((key, to)) = self.target(from, key, directory) {
             let (from, to) = (self.path(&self.model.path(from)), self.path(&to));
-            let is_accepted = self.library(self.client.copy(&from, &to, CopyOptions::default()));
+            let is_accepted = self.library(self.client.files().copy(&from, &to, CopyOptions::default()));
             self.record(&key, file, is_accepted);
         }
     }
@@ -329,7 +329,7 @@ impl Bucket {
         } else if interface == Interface::Rest {
             self.post("versions/restore", &json!({"path": path.as_str(), "version": version}))
         } else {
-            self.library(self.client.restore_version(&path, VersionId::new(version)))
+            self.library(self.client.versions().restore(&path, VersionId::new(version)))
         };
         self.record(&key, file.copy(), is_accepted);
         self.model.restored.insert(key);
@@ -351,7 +351,7 @@ impl Bucket {
     }
 
     fn restore_from_trash(&mut self, interface: Interface) {
-        let items = block_on(self.client.trash(&self.path("")).next_page()).unwrap().unwrap_or_default();
+        let items = block_on(self.client.trash().list(&self.path("")).next_page()).unwrap().unwrap_or_default();
         let restorable = items.iter().filter_map(|item| {
             let (key, file) = self.model.trash[&item.version?.get()].clone();
             assert!(!key.ends_with('/'), "the trash shows a directory marker");
@@ -362,7 +362,7 @@ impl Bucket {
         let Some((id, key, file)) = self.pick(restorable) else { return };
         assert!(match interface {
             Interface::Rest => self.post("trash/restore", &json!({"id": id})),
-            _ => self.library(self.client.restore(id, None)),
+            _ => self.library(self.client.trash().restore(id, None)),
         });
         self.model.write(&key, Some(file));
         self.model.restored.insert(key);

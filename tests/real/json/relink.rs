@@ -12,7 +12,7 @@ impl Contract {
         tokio::runtime::Runtime::new().unwrap().block_on(async {
             let client = crate::clients::connect(&self.installation).await;
             for name in ["old", "new"] {
-                client.import_user(name, &format!("sso:http://localhost/{name} 1"), Role::User).await.unwrap();
+                client.users().import(name, &format!("sso:http://localhost/{name} 1"), Role::User).await.unwrap();
             }
         });
         let findings = self.run(&["doctor"]).out;

@@ -31,8 +31,8 @@ fn pass_intervals(user: &User, mount: &Driver) {
 
 /// The sizes of all versions in the bucket and its trash, ascending.
 fn kept_sizes(user: &User) -> Vec<u64> {
-    let versions = block_on(user.client.versions_below(&user.path(""), None).all()).unwrap();
-    let trash = block_on(user.client.trash(&user.path("")).all()).unwrap();
+    let versions = block_on(user.client.versions().list_below(&user.path(""), None).all()).unwrap();
+    let trash = block_on(user.client.trash().list(&user.path("")).all()).unwrap();
     let mut sizes: Vec<_> = versions.iter().map(|it| it.size.get()).collect();
     sizes.extend(trash.iter().map(|it| it.size.unwrap().get()));
     sizes.sort_unstable();

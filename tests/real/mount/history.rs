@@ -27,7 +27,7 @@ fn upload_originals(user: &User) {
 
 /// The keys and sizes of all versions, without delete markers.
 fn versions(user: &User) -> Vec<(String, usize)> {
-    let all = block_on(user.client.versions_below(&user.path(""), None).all()).unwrap();
+    let all = block_on(user.client.versions().list_below(&user.path(""), None).all()).unwrap();
     all.into_iter().filter(|it| !it.delete_marker).map(|it| (it.key, it.size.get() as usize)).collect()
 }
 
@@ -41,7 +41,7 @@ fn every_stored_save_reaches_the_trash() {
     User::in_each_mode("trash", |user, mode| {
         upload_originals(user);
         save_repeatedly(user, user.mount(mode));
-        let trash = block_on(user.client.trash(&user.path("")).all()).unwrap();
+        let trash = block_on(user.client.trash().list(&user.path("")).all()).unwrap();
         let replaced = [8, SIZES[0], SIZES[1]];
         for (name, expected) in [("in-place", replaced), ("by-rename", replaced), ("temporary", SIZES)] {
             let items = trash.iter().rev().filter(|item| item.path == user.path(name));

@@ -95,7 +95,7 @@ fn removal_of_a_link_leaves_nothing_in_the_trash_unless_it_is_the_last_name() {
         assert_eq!(["claim", "lock"].map(|name| mount.remove(name)), [Ok(()); 2]);
         mount.unmount();
         assert_eq!(user.paths(), ["a", "b", "c"]);
-        let trash = block_on(user.client.trash(&user.path("")).all()).unwrap();
+        let trash = block_on(user.client.trash().list(&user.path("")).all()).unwrap();
         assert_eq!(Vec::from_iter(trash.into_iter().map(|item| item.path)), [user.path("lock")]);
     });
 }

@@ -35,7 +35,7 @@ impl ExpiredMount {
         let file = mount.create(name, REPLACE).unwrap();
         mount.sync().unwrap();
         file.write_at(0, &content).unwrap();
-        client.set_token(INVALID_TOKEN.to_owned());
+        client.connection().set_token(INVALID_TOKEN.to_owned());
         until("the end of the ticket", || file.read_at(0, 1) == Err(Errno::ACCESS));
         Self { mount, file, content, client }
     }
@@ -89,7 +89,7 @@ fn sent_chunks_of_a_refused_publication_outlast_an_expired_login() {
     std::fs::write(mount.recovery_directory(), "").unwrap();
     assert_eq!(file.close(), Err(Errno::FBIG));
     block_on(mount.filesystem.store_closed_files()).unwrap();
-    client.set_token(INVALID_TOKEN.to_owned());
+    client.connection().set_token(INVALID_TOKEN.to_owned());
     std::fs::remove_file(mount.recovery_directory()).unwrap();
 
     let copy = mount.recovery_directory().join("admin/f");
@@ -126,7 +126,7 @@ fn copy_gets_its_unchanged_bytes_after_a_new_login() {
     file.write_at(0, &content).and(file.fsync()).unwrap();
     file.write_at(0, b"new").unwrap();
     content[..3].copy_from_slice(b"new");
-    user.client.set_token(INVALID_TOKEN.to_owned());
+    user.client.connection().set_token(INVALID_TOKEN.to_owned());
     close_without_login(&mount, file);
     assert!(mount.recovery_directory().join(&user.name).join("f.partial").exists());
     block_on(user.client.login(&user.name, PASSWORD)).unwrap();

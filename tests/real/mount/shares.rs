@@ -9,7 +9,7 @@ fn share(owner: &User, path: &str, holder: &User) {
     let grantee = Grantee::User(holder.name.clone());
     let path = owner.path(path);
     let rights = Rights::ALL.without(Rights::MANAGE);
-    block_on(owner.client.change_grant_of_kind(GrantKind::Share, &path, &grantee, rights, Rights::NONE)).unwrap();
+    block_on(owner.client.grants().change_of_kind(GrantKind::Share, &path, &grantee, rights, Rights::NONE)).unwrap();
 }
 
 fn read(owner: &User, path: &str, holder: &User) -> Option<String> {

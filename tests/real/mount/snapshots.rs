@@ -9,7 +9,7 @@ use super::{Mode, SIZES, User, assert_same, random_bytes};
 
 /// Takes the snapshot `old`, and returns its path.
 fn take(user: &User) -> RemotePath {
-    block_on(user.client.create_snapshot(&user.name, Some("old"), None)).unwrap();
+    block_on(user.client.snapshots().create(&user.name, Some("old"), None)).unwrap();
     format!("/{}@old", user.name).parse().unwrap()
 }
 
@@ -54,7 +54,7 @@ fn mount_of_the_root_enters_a_snapshot_and_refuses_changes_there() {
     assert_same(&reader.read_all().unwrap(), &content, &old);
     reader.close().unwrap();
 
-    block_on(user.client.delete_snapshot(&user.name, "old")).unwrap();
+    block_on(user.client.snapshots().delete(&user.name, "old")).unwrap();
     assert_eq!(mount.read(&old).map(drop), Err(Errno::NOENT));
     mount.unmount();
 }
@@ -88,7 +88,7 @@ fn snapshot_keeps_the_stored_versions_that_a_mount_discards() {
                 .for_each(|(path, size)| assert_same(&mount.read(path).unwrap(), &random_bytes(*size, 1), path));
         };
         check(&snapshot);
-        let restored = block_on(user.client.restore_snapshot(&old, None));
+        let restored = block_on(user.client.snapshots().restore(&old, None));
         if mode == Mode::Exclusive {
             assert_eq!(restored.unwrap_err().error_code(), ErrorCode::Leased);
         } else {

@@ -66,7 +66,7 @@ fn copies_keep_the_times_of_directories() {
     assert!(listed.lines().next().unwrap().contains("command"), "{listed}");
     user.tenant.run(["cp", "-r", &source, &by_command]).ok();
     let mode = [(proto::metadata::MODE.to_owned(), "700".to_owned())];
-    block_on(user.client.update_directory(&user.path("command"), mode.into())).unwrap();
+    block_on(user.client.files().update_directory(&user.path("command"), mode.into())).unwrap();
     assert!(modified_nanos(&user, "command") > OLD_NANOS, "an existing directory is dated back");
 }
 

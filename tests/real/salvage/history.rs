@@ -122,7 +122,7 @@ fn describe_objects(installation: &Installation) -> Vec<String> {
     let mut lines: Vec<String> = trash.iter().map(|item| item["path"].to_string()).collect();
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let client = connect(installation).await;
-        let bucket = client.find_bucket("keys").await.unwrap().unwrap();
+        let bucket = client.buckets().find("keys").await.unwrap().unwrap();
         lines.push(format!("{:?}", (bucket.trash, bucket.trash_strict, bucket.links)));
         for bucket in ["keys", BUCKET].map(str::to_owned) {
             let request = objects::ListObjectsRequest { bucket: bucket.clone(), limit: 100, ..Default::default() };

@@ -166,7 +166,7 @@ fn write_histories(source: &Store) {
         source.put("shared", &format!("{name}/file"), "one");
         let path = format!("/shared/{name}").parse().unwrap();
         let staff = Grantee::Group("staff".into());
-        let share = source.client.change_grant_of_kind(GrantKind::Share, &path, &staff, Rights::READ, Rights::NONE);
+        let share = source.client.grants().change_of_kind(GrantKind::Share, &path, &staff, Rights::READ, Rights::NONE);
         source.runtime.block_on(share).unwrap();
     }
     source.admin.ok("delete -r --yes /shared/gone");
@@ -367,7 +367,8 @@ fn share_is_not_bound_to_other_content_of_the_target() {
         for name in ["file", "dir", "free"] {
             let path = format!("/{bucket}/{name}").parse().unwrap();
             let staff = Grantee::Group("staff".into());
-            let share = source.client.change_grant_of_kind(GrantKind::Share, &path, &staff, Rights::READ, Rights::NONE);
+            let share =
+                source.client.grants().change_of_kind(GrantKind::Share, &path, &staff, Rights::READ, Rights::NONE);
             source.runtime.block_on(share).unwrap();
         }
     }

@@ -39,8 +39,8 @@ async fn keys_links_and_logins_expire_during_an_outage() {
     let accepted = [
         ("the link", status == 200),
         ("the key", key.script.command("whoami").output().unwrap().status.success()),
-        ("the key's token", with_key.whoami().await.is_ok()),
-        ("the password's token", with_password.whoami().await.is_ok()),
+        ("the key's token", with_key.users().whoami().await.is_ok()),
+        ("the password's token", with_password.users().whoami().await.is_ok()),
         ("the list of keys", listed[1]["expires_in_millis"] != 0),
         ("the list of links", !admin.rows("share list").is_empty()),
     ];

@@ -95,7 +95,7 @@ async fn check_download_limit(admin: &Actor, link: &GatewayLink) {
     let client = |token| link.client(token, [127, 0, 0, 1].into());
     let (visitor, path) = (client(None), "/ann/a.pdf".parse().unwrap());
     let wrong = format!("{secret}0");
-    let open = |secret, count_download| visitor.open_share(secret, ShareProof::Unlock(""), count_download);
+    let open = |secret, count_download| visitor.shares().open(secret, ShareProof::Unlock(""), count_download);
     assert_eq!(open(wrong.as_str(), true).await.unwrap_err().code(), "E_SHARE_NOT_FOUND");
     let holder = client(Some(open(secret, false).await.unwrap().token));
     let results = futures::future::join_all((0..8).map(|_| open(secret, true))).await;
@@ -146,9 +146,13 @@ async fn check_progress(client: &Client, ann: &Caller, channel: Channel, time: u
     let id = UploadId::new(session.upload_id);
     for from in (0..640).step_by(64) {
         let parts = (from..from + 64_u32).map(|index| (index, index.to_string().into())).collect();
-        client.save_upload_progress(id, from.into(), (from + 64).into(), from.to_string().into(), parts).await.unwrap();
+        client
+            .uploads()
+            .save_progress(id, from.into(), (from + 64).into(), from.to_string().into(), parts)
+            .await
+            .unwrap();
     }
-    let loaded = client.load_upload_progress(id, 3).await.unwrap();
+    let loaded = client.uploads().load_progress(id, 3).await.unwrap();
     assert_eq!((loaded.offset, loaded.header), (640, "0".into()));
     assert_eq!(loaded.parts, (3..640_u32).map(|index| (index, index.to_string().into())).collect());
 }

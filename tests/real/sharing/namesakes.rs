@@ -30,7 +30,7 @@ keys: [{id: namesake-key, user: namesake, secret_env: SECRET}]";
     assert!(Command::new("mkfifo").args(["-m", "600"]).arg(&password).status().unwrap().success());
     let mut running = admin.spawn(&apply, Stdio::null());
     let mut pipe = std::fs::File::options().write(true).open(&password).unwrap();
-    client.import_user("namesake", "sso:http://localhost/id namesake", Role::User).await.unwrap();
+    client.users().import("namesake", "sso:http://localhost/id namesake", Role::User).await.unwrap();
     pipe.write_all(b"the password of the other one\n").unwrap();
     drop(pipe);
     assert!(!running.0.wait().unwrap().success());

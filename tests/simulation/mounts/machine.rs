@@ -59,7 +59,7 @@ impl Machine {
 
     /// The address of the supernode that the mount takes for the leader.
     pub fn leader(&self) -> Option<String> {
-        self.client.get()?.supernodes().into_iter().next()
+        self.client.get()?.connection().supernodes().into_iter().next()
     }
 
     pub fn has_ended(&self) -> bool {

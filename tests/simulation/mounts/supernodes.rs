@@ -118,7 +118,7 @@ impl Site {
         let client = retry(async || Some(self.connect(host).await).filter(is_ready)).await;
         let login = retry(async || Box::pin(client.login(USER, PASSWORD)).await.ok()).await;
         // Without a quota, the free space would be that of the clusters.
-        Box::pin(client.set_quota(USER, Some(ByteCount::mib(1024)))).await.unwrap();
+        Box::pin(client.users().set_quota(USER, Some(ByteCount::mib(1024)))).await.unwrap();
         login.token
     }
 }

@@ -82,7 +82,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 
 /// Fails if the servers would refuse the append. Returns the file, if it exists.
 async fn check(client: &Client, to: &RemotePath) -> Result<Option<Entry>, Failure> {
-    let current = client.check_append(to).await?;
+    let current = client.uploads().check_append(to).await?;
     if current.is_none() {
         match mkdir::check(client, to).await {
             // Another writer has just created the file.

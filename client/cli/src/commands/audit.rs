@@ -62,7 +62,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let mut client = context.connection(profile).await?.client;
     let (mut position, mut is_first, mut has_warned, mut may_log_in) = (0, true, false, false);
     loop {
-        match client.read_audit(&filter, position).await.map_err(Failure::from) {
+        match client.audit().read(&filter, position).await.map_err(Failure::from) {
             Ok(page) => {
                 page.records.iter().try_for_each(|record| print(console, record, std::mem::take(&mut is_first)))?;
                 console.flush()?;

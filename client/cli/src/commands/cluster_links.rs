@@ -29,7 +29,7 @@ pub(super) async fn change(context: &Context, args: LinkArgs, is_linked: bool) -
     if args.dry_run {
         return print_planned(console, &first, &format!("{verb} clusters {first} and {second}"));
     }
-    if let Ok(report) = client.report().await {
+    if let Ok(report) = client.monitoring().report().await {
         print_neighbour_note(console, &report);
     }
     let document = json!({ "first": first, "second": second, "linked": is_linked });
@@ -37,7 +37,7 @@ pub(super) async fn change(context: &Context, args: LinkArgs, is_linked: bool) -
 }
 
 pub(super) async fn list(context: &Context) -> Result<(), Failure> {
-    let (console, report) = (&context.console, context.connection(None).await?.client.report().await?);
+    let (console, report) = (&context.console, context.connection(None).await?.client.monitoring().report().await?);
     if console.is_json() {
         return console.document(&json!({ "links": report.overlay.links }));
     }

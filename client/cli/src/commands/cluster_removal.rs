@@ -102,7 +102,7 @@ pub(super) async fn retire(context: &Context, args: RetireArgs) -> Result<(), Fa
     let RetireArgs { name, discard_tiered, dry_run } = args;
     let (console, client) = (&context.console, &context.connection(None).await?.client);
     preflight::require_admin(client).await?;
-    let report = client.report().await?;
+    let report = client.monitoring().report().await?;
     let is_drained = report.replication.as_ref().is_some_and(|status| status.is_drained(&name));
     let cluster = report.clusters.iter().find(|cluster| cluster.name == name);
     if cluster.is_none() && (dry_run || (console.can_ask() && !context.options.yes)) {
@@ -134,7 +134,7 @@ pub(super) async fn retire(context: &Context, args: RetireArgs) -> Result<(), Fa
         return Err(failure.hint("restore the cluster, or give up these files with --discard-tiered"));
     }
     context.confirm(format!("Retire cluster {} permanently? {effect}", console.name(&name))).await?;
-    client.retire_cluster(&name).await?;
+    client.clusters().retire(&name).await?;
     if loss.preview.files > 0 {
         console.note(&format!("{} lost: `dbfs heal status --files` names them", loss.preview.summary()));
     }
@@ -147,7 +147,7 @@ fn is_running(cluster: &ClusterState) -> bool {
 
 /// Counts and names the files that only the cluster `name` stores. A dry run prints all of them.
 async fn find_loss(console: &Console, client: &Client, name: &str, dry_run: bool) -> Result<Loss, Failure> {
-    let (mut loss, mut listing) = (Loss::default(), client.references(Selection::OnlyIn(name.to_owned())));
+    let (mut loss, mut listing) = (Loss::default(), client.losses().references(Selection::OnlyIn(name.to_owned())));
     while let Some(page) = listing.next_page().await? {
         for reference in page {
             loss.preview.add(console, &reference, dry_run);
@@ -161,7 +161,7 @@ async fn find_loss(console: &Console, client: &Client, name: &str, dry_run: bool
             }
         }
     }
-    loss.stores = client.stores().await?.into_iter().filter(|it| it.cluster == name).map(|it| it.name).collect();
+    loss.stores = client.stores().list().await?.into_iter().filter(|it| it.cluster == name).map(|it| it.name).collect();
     Ok(loss)
 }
 

@@ -108,7 +108,7 @@ async fn plan(context: &Context, args: &Args) -> Result<(Client, CopyPlan), Fail
     let mut public = PublicPaths::look_up(&client, [&to.path]);
     let existing = if args.if_none_match { OverwritePolicy::Ignore } else { OverwritePolicy::Replace };
     if let (Some(version), [Remote { path, .. }]) = (args.version, sources.as_slice()) {
-        let found = client.stat_version(path, VersionId::new(version)).await;
+        let found = client.files().stat_version(path, VersionId::new(version)).await;
         let source = Entry { path: path.clone(), ..found.map_err(|error| Failure::from(error).at(path.as_str()))? };
         let target = destination::target(destination::classify(&to.as_typed(), false)?, &to.path, path)?;
         public.wait(context).await;
@@ -154,9 +154,9 @@ fn check_copy(from: &RemotePath, to: &RemotePath) -> Result<(), Failure> {
 /// Streams a file, or creates a directory.
 async fn copy_one(client: &Client, item: Item, options: CopyOptions) -> Result<Option<Copied>, Failure> {
     if !item.source.is_file() {
-        client.ensure_directory(&item.to, item.source.metadata).await?;
+        client.files().ensure_directory(&item.to, item.source.metadata).await?;
     } else if item.same.is_none() {
-        return Ok(Some(client.copy(&item.source.path, &item.to, options).await.map_err(copy_failure)?));
+        return Ok(Some(client.files().copy(&item.source.path, &item.to, options).await.map_err(copy_failure)?));
     }
     Ok(None)
 }
@@ -179,7 +179,7 @@ async fn copy_server_side(
             }
             let changed = checked.iter().filter(|(directory, item)| directory.is_ok() && item.same.is_none());
             let pairs: Vec<_> = changed.map(|(_, item)| (item.source.path.clone(), item.to.clone())).collect();
-            let results = client.copy_within_bucket(&pairs, options).await?;
+            let results = client.files().copy_within_bucket(&pairs, options).await?;
             Ok::<_, Failure>((checked, results))
         });
     let mut replies = pin!(requests.buffered(REQUESTS_AT_ONCE));

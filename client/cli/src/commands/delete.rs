@@ -123,7 +123,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }
     for remote in &plan.trashed {
         let path = remote.path.as_str();
-        let emptied = client.empty_trash(&remote.path).await;
+        let emptied = client.trash().empty(&remote.path).await;
         let holder = snapshot::list::find_holder(&client, &remote.path).await;
         parts.add(path, emptied, |items| trash::print_emptied(console, path, items, holder.as_deref()))?;
     }

@@ -182,7 +182,7 @@ pub(crate) async fn cat(context: &Context, args: CatArgs) -> Result<(), Failure>
 /// Waits for the client's background work, and warns if the shared cache did not work.
 pub(crate) async fn finish_downloads(context: &Context, client: &Client) {
     client.finish_reports().await;
-    if let Some(problem) = client.cache_problem() {
+    if let Some(problem) = client.connection().cache_problem() {
         context.console.warn(&format!("{problem} (DBFS_REDIS_URL)"));
     }
 }

@@ -117,7 +117,7 @@ struct Report<'a> {
 impl Report<'_> {
     /// Prints each directory after its content, and `root` last.
     async fn print_tree(&mut self, root: &RemotePath) -> Result<(), Failure> {
-        let usage = match self.client.stat_with_details(root).await {
+        let usage = match self.client.files().stat_with_details(root).await {
             Ok(_) if root.is_root() => self.sum_entries(root, root, self.depth_max).await?,
             Ok(found) => self.sum(root, root, Usage::stored(&found), self.depth_max).await?,
             Err(error) => return Err(Failure::from(error).at(root.as_str())),
@@ -146,7 +146,7 @@ impl Report<'_> {
     async fn sum_entries(&mut self, root: &RemotePath, directory: &RemotePath, depth: usize) -> Result<Usage, Failure> {
         let mut further = BrowseOptions::default();
         further.details = true;
-        let mut pages = self.client.browse(directory, ListOptions::default(), further);
+        let mut pages = self.client.files().browse(directory, ListOptions::default(), further);
         // The listing is in order of name, but the output is in order of path, in which `a-b` precedes `a/`.
         let (mut usage, mut delayed) = (Usage::empty(directory), Vec::<Entry>::new());
         let mut page = Vec::new().into_iter();

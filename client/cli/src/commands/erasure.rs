@@ -48,8 +48,8 @@ pub(crate) async fn run(context: &Context, Args { verb: Verb::Status { wait } }:
     let connection = context.connection(None).await?;
     let (client, console) = (&connection.client, &context.console);
     preflight::require_admin(client).await?;
-    let buckets = client.list_buckets().await?;
-    let report = if wait { wait_until_settled(context, client).await? } else { client.report().await? };
+    let buckets = client.buckets().list().await?;
+    let report = if wait { wait_until_settled(context, client).await? } else { client.monitoring().report().await? };
     let warnings = report.erasure_warnings(buckets.iter().filter_map(|bucket| bucket.erasure?.code()));
     if console.is_json() {
         let clusters = Vec::from_iter(report.clusters.iter().map(|it| report.erasure_of(&it.name)));
@@ -72,10 +72,10 @@ pub(super) async fn warnings_for(client: &Client, mut changes: BTreeMap<&str, Bu
     if changes.is_empty() {
         return Vec::new();
     }
-    let Ok(report) = client.report().await else { return Vec::new() };
+    let Ok(report) = client.monitoring().report().await else { return Vec::new() };
     let mut warnings = report.erasure_warnings(changes.values().filter_map(|change| change.erasure?.try_into().ok()));
     for (name, change) in changes.iter().filter(|(_, it)| it.erasure.is_some() || !report.erasure.is_empty()) {
-        let current = client.find_bucket(name).await.ok().flatten().map(|bucket| bucket.config);
+        let current = client.buckets().find(name).await.ok().flatten().map(|bucket| bucket.config);
         warnings.extend(report.predict_erasure_holds(name, &current.unwrap_or_default(), change));
     }
     warnings.iter().map(|warning| human::plain(warning)).collect()
@@ -88,7 +88,7 @@ async fn wait_until_settled(context: &Context, client: &Client) -> Result<Report
     let (begun, mut waiter) = (clock.now(), Waiter::default());
     loop {
         let elapsed = clock.now().since(begun);
-        match client.report().await {
+        match client.monitoring().report().await {
             Ok(report) if waiter.is_settled(&report, elapsed)? => return Ok(report),
             Ok(report) => {
                 let busy = report.erasure.iter().find(|cluster| cluster.busy);

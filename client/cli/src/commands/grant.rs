@@ -198,7 +198,7 @@ async fn add(
         }
         print_planned(console, path.as_str(), &format!("grant {object}"))?;
     } else {
-        let changed = client.change_grant(path, &grantee, rights, Rights::NONE).await?;
+        let changed = client.grants().change(path, &grantee, rights, Rights::NONE).await?;
         let text =
             if changed { format!("granted {object}") } else { format!("{grantee} already has {rights} on {path}") };
         let mut json = change_json(path, &grantee, rights, changed);
@@ -223,7 +223,8 @@ async fn add(
 
 /// The URL of the directory `path` for anonymous callers, if a gateway is running.
 async fn public_url(context: &Context, client: &Client, path: &RemotePath) -> Option<String> {
-    let gateway = context.seams.clock.timeout(GATEWAY_WAIT_MAX, Box::pin(client.gateway_url())).await?.ok()??;
+    let gateway =
+        context.seams.clock.timeout(GATEWAY_WAIT_MAX, Box::pin(client.connection().gateway_url())).await?.ok()??;
     Some(format!("{gateway}/public{}/", utf8_percent_encode(path.as_str(), ESCAPED)))
 }
 
@@ -251,12 +252,12 @@ async fn remove(
         check_change(client, path, args).await?;
         return print_planned(console, path.as_str(), &format!("remove {object}"));
     }
-    let changed = client.change_grant(path, &grantee, Rights::NONE, rights).await?;
+    let changed = client.grants().change(path, &grantee, Rights::NONE, rights).await?;
     let text = if changed { format!("removed {object}") } else { format!("{grantee} has no such grant on {path}") };
     console.answer(&change_json(path, &grantee, rights, changed), || console.name_out(&text))?;
     // The change has already been made, so a failure of this check does not fail the command.
     if let Some(user) = &args.user
-        && let Ok(now) = client.explain_rights(path, Some(user)).await
+        && let Ok(now) = client.grants().explain_rights(path, Some(user)).await
         && !now.rights.intersection(rights).is_empty()
     {
         let kept = now.rights.intersection(rights);
@@ -279,8 +280,8 @@ fn change_json<'a>(path: &RemotePath, grantee: &'a Grantee, rights: Rights, chan
 
 /// The checks of a dry run. Only an administrator can check that a group exists.
 async fn check_change(client: &Client, path: &RemotePath, args: &GrantArgs) -> Result<(), Failure> {
-    let own = client.explain_rights(path, None).await?.rights;
-    let is_known = client.list_buckets().await?.iter().any(|bucket| path.bucket() == Some(bucket.name.as_str()));
+    let own = client.grants().explain_rights(path, None).await?.rights;
+    let is_known = client.buckets().list().await?.iter().any(|bucket| path.bucket() == Some(bucket.name.as_str()));
     if !is_known || !own.contains(Rights::MANAGE) {
         return Err(match is_known && rights::allow_stat(own) {
             true => Failure::of(ErrorCode::Denied, format!("you do not have the manage right on {path}")),
@@ -288,10 +289,10 @@ async fn check_change(client: &Client, path: &RemotePath, args: &GrantArgs) -> R
         });
     }
     if let Some(user) = &args.user {
-        client.explain_rights(path, Some(user)).await?;
+        client.grants().explain_rights(path, Some(user)).await?;
     }
     if let Some(group) = &args.group
-        && client.whoami().await?.role == Role::Admin
+        && client.users().whoami().await?.role == Role::Admin
     {
         preflight::find_group(client, group).await?;
     }
@@ -300,7 +301,7 @@ async fn check_change(client: &Client, path: &RemotePath, args: &GrantArgs) -> R
 
 async fn check_public_allowed(client: &Client, path: &RemotePath) -> Result<(), Failure> {
     let name = path.bucket().unwrap_or_default();
-    if client.find_bucket(name).await?.is_some_and(|bucket| bucket.public == Some(false)) {
+    if client.buckets().find(name).await?.is_some_and(|bucket| bucket.public == Some(false)) {
         let failure = Failure::of(ErrorCode::Denied, format!("the bucket {name} forbids public access"));
         return Err(failure.hint(format!("allow it with `dbfs bucket set {name} --public on`")));
     }
@@ -323,7 +324,7 @@ async fn list(console: &Console, client: &Client, path: &RemotePath) -> Result<(
         ]
     };
     let mut header = ["PATH", "GRANTEE", "RIGHTS"].as_slice();
-    let mut pages = client.list_grants(path);
+    let mut pages = client.grants().list(path);
     while let Some(page) = pages.next_page().await? {
         if console.is_json() {
             page.iter().try_for_each(|grant| console.object(grant))?;
@@ -335,7 +336,7 @@ async fn list(console: &Console, client: &Client, path: &RemotePath) -> Result<(
 }
 
 async fn explain(console: &Console, client: &Client, path: &RemotePath, user: Option<&str>) -> Result<(), Failure> {
-    let explanation = client.explain_rights(path, user).await?;
+    let explanation = client.grants().explain_rights(path, user).await?;
     if console.is_json() {
         return console.document(&explanation);
     }

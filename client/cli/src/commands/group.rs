@@ -74,7 +74,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         Verb::Create(group) => create(console, client, group).await,
         Verb::Delete(group) => delete(context, client, group).await,
         Verb::List { name: Some(name) } => print(console, &[preflight::find_group(client, &name).await?]),
-        Verb::List { name: None } => print(console, &client.list_groups(None).all().await?),
+        Verb::List { name: None } => print(console, &client.groups().list(None).all().await?),
         Verb::Add(args) => change_members(console, client, args.group, &args.users, &[]).await,
         Verb::Remove(args) => change_members(console, client, args.group, &[], &args.users).await,
     }
@@ -90,7 +90,7 @@ async fn create(console: &Console, client: &Client, GroupArgs { name, dry_run }:
             Err(_) => print_planned(console, &name, &format!("create group {name}")),
         };
     }
-    client.create_group(&name).await?;
+    client.groups().create(&name).await?;
     console.answer(&json!({ "name": name, "changed": true }), || format!("group {name} created"))
 }
 
@@ -104,7 +104,7 @@ async fn delete(context: &Context, client: &Client, GroupArgs { name, dry_run }:
         }
         context.confirm(format!("Delete {object}?")).await?;
     }
-    client.delete_group(&name).await?;
+    client.groups().delete(&name).await?;
     context.console.answer(&json!({ "name": name, "changed": true }), || format!("group {name} deleted"))
 }
 
@@ -125,7 +125,7 @@ async fn change_members(
         preflight::require_users(client, users).await?;
         return print_planned(console, &name, &format!("{verb} {object}"));
     }
-    let changed = client.change_members(&name, add, remove).await?;
+    let changed = client.groups().change_members(&name, add, remove).await?;
     let text = if changed { format!("{done} {object}") } else { format!("group {name} is unchanged") };
     console.answer(&json!({ "name": name, "changed": changed }), || text)
 }

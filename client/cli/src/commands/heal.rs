@@ -69,13 +69,14 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         Verb::Stop { cluster } => (cluster, Action::Stop, false, false),
     };
     let client = context.connection(None).await?.client;
-    let (clusters, work) = (client.status().await?.clusters, BackgroundTask::Repair { force, accept_unplanned });
+    let (clusters, work) =
+        (client.monitoring().status().await?.clusters, BackgroundTask::Repair { force, accept_unplanned });
     each_cluster::apply_action(context, &client, clusters, only, work, action).await
 }
 
 /// Returns the report, and says which of its counts are incomplete.
 async fn report(context: &Context) -> Result<Report, Failure> {
-    let (console, report) = (&context.console, context.connection(None).await?.client.report().await?);
+    let (console, report) = (&context.console, context.connection(None).await?.client.monitoring().report().await?);
     for cluster in report.clusters.iter().filter(|cluster| !cluster.unreadable_unknown_because.is_empty()) {
         let name = console.name(&cluster.name);
         let reason = &cluster.unreadable_unknown_because;

@@ -58,10 +58,10 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         return list(context, &client).await;
     }
     if let Some(id) = args.withdraw.as_deref().map(str::trim) {
-        client.withdraw_invitation(id).await?;
+        client.machines().withdraw_invitation(id).await?;
         return console.answer(&json!({ "id": id }), || format!("withdrew the token {id}"));
     }
-    let installation = client.status().await?;
+    let installation = client.monitoring().status().await?;
     let cluster = choose_cluster(&installation, args.cluster.as_deref())?;
     let is_live = |member: &&Member| matches!(member.replication, Replication::UpToDate | Replication::CatchingUp);
     let live = Vec::from_iter(installation.names.members.iter().filter(is_live));
@@ -69,7 +69,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         .ok_or_else(|| Failure::of(ErrorCode::NoLeader, "the supernodes have no leader"))?;
     let roles = if args.roles.is_empty() { default_roles(&live) } else { args.roles };
 
-    let invitation = client.invite(args.expires.get(), &roles, cluster).await?;
+    let invitation = client.machines().invite(args.expires.get(), &roles, cluster).await?;
     let token = invitation.token.to_string();
     let command = format!("DBFS_JOIN_TOKEN={token} dbfs server --join {host}");
     let document = json!({
@@ -94,7 +94,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 }
 
 async fn list(context: &Context, client: &Client) -> Result<(), Failure> {
-    let invitations = client.open_invitations().await?;
+    let invitations = client.machines().open_invitations().await?;
     if context.console.is_json() {
         return invitations.iter().try_for_each(|invitation| context.console.object(invitation));
     }

@@ -106,7 +106,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     match args.verb {
         Verb::Create(args) => create(context, args).await,
         Verb::List { user } => {
-            let keys = context.connection(None).await?.client.list_keys(user.as_deref()).await?;
+            let keys = context.connection(None).await?.client.keys().list(user.as_deref()).await?;
             if console.is_json() {
                 return keys.iter().try_for_each(|key| console.object(key));
             }
@@ -125,7 +125,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
                 let key = find(&client, &id).await?;
                 return print_planned(console, &key.id, &format!("revoke access key {} of {}", key.id, key.user));
             }
-            client.revoke_key(&id).await?;
+            client.keys().revoke(&id).await?;
             console.answer(&json!({ "access_key_id": id, "changed": true }), || format!("access key {id} revoked"))
         }
     }
@@ -149,7 +149,7 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     console.check_stdout()?;
     let client = context.connection(remote.profile.as_deref()).await?.client;
     if let Some(store) = &args.kv {
-        new.path = RemotePath::root().join(&client.store_info(store).await?.name)?;
+        new.path = RemotePath::root().join(&client.stores().info(store).await?.name)?;
     }
     let scope = format!("{} on {}, and {}", new.rights, new.path, expiry(new.lifetime));
     if args.dry_run {
@@ -157,7 +157,7 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
         return print_planned(console, new.path.as_str(), &format!("create an access key that allows {scope}"));
     }
     let asked = new.lifetime;
-    let CreatedKey { key, credentials, existed, .. } = client.create_key(new).await?;
+    let CreatedKey { key, credentials, existed, .. } = client.keys().create(new).await?;
     // The supernodes shorten the lifetime for users of single sign-on. A minute allows for the time since the creation.
     let is_shortened =
         key.expires_in.is_some_and(|left| asked.is_none_or(|asked| left + Duration::from_secs(60) < asked));
@@ -186,7 +186,7 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
 
 /// The S3 endpoint of the first live gateway that has one.
 async fn s3_endpoint(context: &Context, client: &Client) -> Option<String> {
-    let report = context.seams.clock.timeout(ENDPOINT_WAIT_MAX, Box::pin(client.report())).await?.ok()?;
+    let report = context.seams.clock.timeout(ENDPOINT_WAIT_MAX, Box::pin(client.monitoring().report())).await?.ok()?;
     report.gateways.into_iter().filter(|one| one.state == GatewayState::Live).find_map(|one| one.s3_url)
 }
 
@@ -199,7 +199,7 @@ pub(crate) fn check_chosen(name: &str, id: Option<&str>, secret: Option<&str>) -
 
 /// The checks of a dry run.
 async fn check_new(client: &Client, new: &NewKey) -> Result<(), Failure> {
-    let keys = client.list_keys(new.user.as_deref()).await?;
+    let keys = client.keys().list(new.user.as_deref()).await?;
     let chosen = new.credentials.as_ref().map(KeyCredentials::id);
     check_chosen(&new.name, chosen, new.credentials.as_ref().map(KeyCredentials::secret))
         .map_err(|reason| Failure::of(ErrorCode::Invalid, reason))?;
@@ -212,7 +212,7 @@ async fn check_new(client: &Client, new: &NewKey) -> Result<(), Failure> {
         return Err(Failure::of(ErrorCode::AccessLimit, format!("a user has at most {KEYS_PER_USER_MAX} access keys")));
     }
     if let Some(name) = new.path.bucket()
-        && client.list_buckets().await?.iter().all(|bucket| bucket.name != name)
+        && client.buckets().list().await?.iter().all(|bucket| bucket.name != name)
     {
         return Err(Failure::of(ErrorCode::NotFound, format!("{} does not exist", new.path)));
     }
@@ -221,8 +221,8 @@ async fn check_new(client: &Client, new: &NewKey) -> Result<(), Failure> {
 
 /// Finds a key that the caller may revoke.
 async fn find(client: &Client, id: &str) -> Result<AccessKey, Failure> {
-    for user in client.list_users().await? {
-        let keys = client.list_keys(Some(&user.name)).await?;
+    for user in client.users().list().await? {
+        let keys = client.keys().list(Some(&user.name)).await?;
         if let Some(key) = keys.into_iter().find(|key| key.id.eq_ignore_ascii_case(id)) {
             return Ok(key);
         }

@@ -15,7 +15,7 @@ pub struct Args {
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let connection = context.connection_without_quorum().await?;
-    let installation = connection.client.status().await?;
+    let installation = connection.client.monitoring().status().await?;
     let mut groups = vec![installation.names];
     groups.extend(installation.clusters.into_iter().map(GroupState::from));
     if let Some(wanted) = &args.cluster {

@@ -162,7 +162,8 @@ impl Listing<'_> {
     ) -> Result<(), Failure> {
         let mut further = BrowseOptions::default();
         further.order = (self.sort == Sort::Natural).then_some(ListOrder::Name);
-        let mut pages = connection.client.browse(path, ListOptions { recursive, ..ListOptions::default() }, further);
+        let mut pages =
+            connection.client.files().browse(path, ListOptions { recursive, ..ListOptions::default() }, further);
         while let Some(page) = pages.next_page().await? {
             self.public.wait(self.context).await;
             page.into_iter().try_for_each(|entry| self.add(entry))?;

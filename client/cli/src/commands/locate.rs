@@ -36,7 +36,7 @@ struct Document<'a> {
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let remote: Remote = args.path.parse()?;
     let connection = context.connection(remote.profile.as_deref()).await?;
-    let location = connection.client.locate(&remote.path, args.version.map(VersionId::new)).await;
+    let location = connection.client.files().locate(&remote.path, args.version.map(VersionId::new)).await;
     let location = &location.map_err(|error| Failure::from(error).at(remote.path.as_str()))?;
     let (console, farthest) = (&context.console, location.sources.last());
     if console.is_json() {

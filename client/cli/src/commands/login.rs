@@ -115,20 +115,20 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             "profile": name, "user": user, "token_expires_in_seconds": login.expires_in.as_secs(),
         }));
     }
-    let home = client.home().map(|home| format!(" with home cluster {home}")).unwrap_or_default();
+    let home = client.connection().home().map(|home| format!(" with home cluster {home}")).unwrap_or_default();
     context.console.line(&format!("logged in as {user}{home}; profile '{name}' is the default now"))
 }
 
 /// The addresses to save in the profile after a login at `address`. The nodes of the home cluster come first, so that a
 /// client makes its first contact at a supernode only if none of these nodes is running.
 fn endpoints(client: &Client, address: String) -> Vec<String> {
-    let mut endpoints = client.home_nodes();
+    let mut endpoints = client.connection().home_nodes();
     endpoints.retain(|node| *node != address);
     endpoints.truncate(SPARE_HOME_NODES_MAX);
-    if client.home().is_some() {
+    if client.connection().home().is_some() {
         endpoints.insert(0, address.clone());
     }
-    endpoints.extend(client.supernodes());
+    endpoints.extend(client.connection().supernodes());
     if !endpoints.contains(&address) {
         endpoints.push(address);
     }
@@ -171,7 +171,7 @@ async fn revoke_login(context: &Context, profile: &Profile) -> Result<(), Failur
         return Ok(());
     };
     let client = context.connect(&context.target(None)?, Some(token)).await?;
-    match client.logout(None).await {
+    match client.users().logout(None).await {
         // The login had already expired or been revoked.
         Err(error) if error.is_denied() => Ok(()),
         ended => Ok(ended.map(drop)?),

@@ -81,7 +81,7 @@ impl Preview {
 
 /// Prints the lost files and those on offline disks.
 pub(super) async fn print_unreadable(console: &Console, client: &Client) -> Result<(), Failure> {
-    let (mut listing, mut lost, mut offline) = (client.references(Selection::Unreadable), 0, 0);
+    let (mut listing, mut lost, mut offline) = (client.losses().references(Selection::Unreadable), 0, 0);
     while let Some(page) = listing.next_page().await? {
         for reference in page {
             *(if reference.lost { &mut lost } else { &mut offline }) += 1;
@@ -113,7 +113,7 @@ pub(super) async fn write_off(context: &Context, args: WriteOffArgs) -> Result<(
     // take them along, and they would then count as skipped.
     let (storage, mut preview) = (SpoolStorage::from_context(context), Preview::default());
     let (in_snapshots, others) = (Spool::<Holder>::new(&storage), Spool::<Holder>::new(&storage));
-    let mut listing = client.references(Selection::Unreadable);
+    let mut listing = client.losses().references(Selection::Unreadable);
     while let Some(page) = listing.next_page().await? {
         for reference in page.iter().filter(|reference| reference.lost && is_selected(&reference.path)) {
             preview.add(console, reference, args.dry_run);
@@ -128,7 +128,7 @@ pub(super) async fn write_off(context: &Context, args: WriteOffArgs) -> Result<(
     warn_if_incomplete(console, &listing);
     let mut written_off = 0;
     if preview.files > 0 {
-        if client.report().await?.backup.is_some_and(|backup| !backup.unconfirmed.is_empty()) {
+        if client.monitoring().report().await?.backup.is_some_and(|backup| !backup.unconfirmed.is_empty()) {
             let message = "a recovery is not confirmed yet, and may still bring the content back";
             return Err(Failure::of(ErrorCode::RecoveryUnconfirmed, message));
         }
@@ -161,6 +161,6 @@ async fn delete(client: &Client, chosen: &Spool<Holder>) -> Result<u64, Failure>
         if batch.is_empty() {
             return Ok(count);
         }
-        count += client.write_off(batch).await?;
+        count += client.losses().write_off(batch).await?;
     }
 }

@@ -119,7 +119,7 @@ pub(super) async fn run(
 async fn move_one(client: &Client, item: Item, mut options: CopyOptions) -> Result<Entry, Failure> {
     let (from, to) = (&item.source.path, &item.to);
     if !item.source.is_file() {
-        return Ok(client.ensure_directory(to, item.source.metadata).await?);
+        return Ok(client.files().ensure_directory(to, item.source.metadata).await?);
     }
     // The source and the target may have changed since the plan was made.
     let source = client.stat(from).await?;
@@ -134,7 +134,7 @@ async fn move_one(client: &Client, item: Item, mut options: CopyOptions) -> Resu
         Some(copy) => copy,
         None => {
             options.version = Some(version);
-            let copied = client.copy(from, to, options).await?;
+            let copied = client.files().copy(from, to, options).await?;
             // The caller may lack the right to stat the target.
             let kind = EntryKind::File { version: copied.version, size, digest, clusters: Vec::new() };
             find_version(client, &copied.path, copied.version).await?.unwrap_or(Entry {

@@ -28,7 +28,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let remote: Remote = args.path.parse()?;
     let connection = context.connection(remote.profile.as_deref()).await?;
     let version = args.version.map(VersionId::new);
-    let placement = connection.client.placement(&remote.path, version).await;
+    let placement = connection.client.files().placement(&remote.path, version).await;
     let placement = placement.map_err(|error| Failure::from(error).at(remote.path.as_str()))?;
     let console = &context.console;
     if console.is_json() {

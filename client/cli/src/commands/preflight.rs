@@ -19,7 +19,7 @@ pub(crate) fn parse_name(text: &str) -> Result<String, &'static str> {
 
 /// Returns the caller, who must be an administrator.
 pub(crate) async fn require_admin(client: &Client) -> Result<User, Failure> {
-    let caller = client.whoami().await?;
+    let caller = client.users().whoami().await?;
     if caller.role != Role::Admin {
         return Err(Failure::of(ErrorCode::Denied, format!("'{}' is not an administrator", caller.name)));
     }
@@ -36,7 +36,7 @@ pub(crate) fn require_login(connection: &Connection) -> Result<(), Failure> {
 
 /// Fails unless all `names` are users. Only an administrator may name other users.
 pub(crate) async fn require_users(client: &Client, names: &[String]) -> Result<(), Failure> {
-    let users = client.list_users().await?;
+    let users = client.users().list().await?;
     let Some(name) = names.iter().find(|name| users.iter().all(|user| user.name != **name)) else {
         return Ok(());
     };
@@ -45,13 +45,13 @@ pub(crate) async fn require_users(client: &Client, names: &[String]) -> Result<(
 }
 
 pub(crate) async fn find_group(client: &Client, name: &str) -> Result<Group, Failure> {
-    let found = client.list_groups(Some(name)).all().await?.into_iter().find(|group| group.name == name);
+    let found = client.groups().list(Some(name)).all().await?.into_iter().find(|group| group.name == name);
     found.ok_or_else(|| Failure::of(ErrorCode::GroupNotFound, format!("there is no group {name:?}")))
 }
 
 /// Finds a bucket that the caller owns or administers.
 pub(crate) async fn find_bucket(client: &Client, name: &str) -> Result<BucketDetails, Failure> {
-    client.find_bucket(name).await?.filter(|details| !details.usage_hidden).ok_or_else(|| {
+    client.buckets().find(name).await?.filter(|details| !details.usage_hidden).ok_or_else(|| {
         Failure::of(ErrorCode::BucketNotFound, format!("there is no bucket {name:?} that you may change"))
     })
 }

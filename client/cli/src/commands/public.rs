@@ -42,7 +42,7 @@ pub(crate) struct Marked<'a, T> {
 impl PublicPaths {
     /// Starts a lookup that covers all of `paths`, which may be patterns.
     pub(crate) fn look_up<'a>(client: &Client, paths: impl IntoIterator<Item = &'a RemotePath>) -> Self {
-        let pages = client.list_public_grants(&common_ancestor(paths));
+        let pages = client.grants().list_public(&common_ancestor(paths));
         Self { lookup: Some(task::spawn(pages.all())), grants: BTreeMap::new() }
     }
 

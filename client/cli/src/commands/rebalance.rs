@@ -47,7 +47,7 @@ impl Args {
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
     let console = &context.console;
-    let clusters = connection.client.status().await?.clusters;
+    let clusters = connection.client.monitoring().status().await?.clusters;
     let (only, action) = match args.verb {
         Verb::Plan | Verb::Status => {
             let shows_moves = matches!(args.verb, Verb::Plan);

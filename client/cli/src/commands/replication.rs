@@ -93,7 +93,7 @@ fn parse_rate(text: &str) -> Result<Quota, String> {
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let (console, client) = (&context.console, &context.connection(None).await?.client);
-    let mut status = client.replication_status().await?;
+    let mut status = client.replication().status().await?;
     match args.verb {
         Verb::Status { wait, files } => {
             if wait {
@@ -108,7 +108,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         }
         Verb::Limit { rate: Quota(rate), dry_run } => {
             if !dry_run {
-                client.limit_replication(rate).await?;
+                client.replication().limit(rate).await?;
             }
             console.answer(&json!({ "bytes_per_second_max": rate.map(ByteCount::get), "dry_run": dry_run }), || {
                 format!("replication {} {}", if dry_run { "would have" } else { "has" }, describe_limit(rate))
@@ -135,7 +135,7 @@ pub(super) async fn wait_until(
         progress.send_modify(|reading| reading.name = format!("waiting: {}{problem}", summarize(&status)));
         clock.sleep(pause).await;
         pause = (pause * 2).min(POLL_MAX);
-        match client.replication_status().await {
+        match client.replication().status().await {
             Err(error) if error.kind().is_passing() => console.failure(&error.into()),
             answer => status = answer?,
         }
@@ -203,9 +203,10 @@ fn print_section(console: &Console, header: &[&str], rows: &[Vec<String>]) -> Re
 
 /// Returns the names that refer to the backlog or to lost content, and then the uploads that have no name yet.
 async fn list_backlog(client: &Client) -> Result<Vec<BacklogFile>, Failure> {
-    let entries = client.replication_backlog().all().await?;
+    let entries = client.replication().backlog().all().await?;
     let entries: BTreeMap<VersionId, BacklogEntry> = entries.into_iter().map(|entry| (entry.version, entry)).collect();
-    let (mut listing, mut named, mut files) = (client.references(Selection::Behind), BTreeSet::new(), Vec::new());
+    let (mut listing, mut named, mut files) =
+        (client.losses().references(Selection::Behind), BTreeSet::new(), Vec::new());
     while let Some(page) = listing.next_page().await? {
         for reference in page {
             named.extend(reference.stored.iter().copied());

@@ -56,11 +56,11 @@ enum Verb {
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
     let console = &context.console;
-    let clusters = connection.client.status().await?.clusters;
+    let clusters = connection.client.monitoring().status().await?.clusters;
     let (only, action) = match args.verb {
         Verb::Plan => return clusters.iter().try_for_each(|cluster| print_plan(console, cluster)),
         Verb::Status => {
-            let damage = connection.client.damaged_copies().await?;
+            let damage = connection.client.monitoring().damaged_copies().await?;
             let paths = find_paths(&connection, &damage).await;
             return clusters
                 .iter()
@@ -76,7 +76,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 /// Finds one name for each version with damaged copies. If the listing fails, the remaining paths stay unknown.
 async fn find_paths(connection: &Connection, damage: &BTreeMap<String, DamageReport>) -> Paths {
     let wanted: BTreeSet<VersionId> = damage.values().flat_map(|report| &report.copies).map(|it| it.version).collect();
-    let mut listing = connection.client.references(Selection::Stored(wanted.iter().copied().collect()));
+    let mut listing = connection.client.losses().references(Selection::Stored(wanted.iter().copied().collect()));
     let mut paths = Paths::new();
     for _ in 0..PAGES_SEARCHED_MAX {
         if paths.len() == wanted.len() {

@@ -122,9 +122,11 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     let client = context.connection(remote.profile.as_deref()).await?.client;
     let gateway = match args.gateway {
         Some(url) => url,
-        None => {
-            client.gateway_url().await?.ok_or_else(|| Failure::of(ErrorCode::NoGateway, "no gateway is running"))?
-        }
+        None => client
+            .connection()
+            .gateway_url()
+            .await?
+            .ok_or_else(|| Failure::of(ErrorCode::NoGateway, "no gateway is running"))?,
     };
     let mut purpose = format!("{} {}", if new.upload { "uploads to" } else { "downloads of" }, new.path);
     if args.password || args.password_stdin {
@@ -138,7 +140,7 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
         check_bucket(&client, &new.path, args.expires).await?;
         return print_planned(console, new.path.as_str(), &format!("create a link for {purpose}"));
     }
-    let CreatedShare { share, secret, .. } = client.create_share(new).await?;
+    let CreatedShare { share, secret, .. } = client.shares().create(new).await?;
     let url = format!("{}/s/{secret}", gateway.trim_end_matches('/'));
     if console.is_json() {
         return console.document(&WithExtra { extra: json!({ "url": url }), object: &share });
@@ -165,7 +167,7 @@ async fn check_new(client: &Client, new: &NewShare) -> Result<(), Failure> {
         (false, true) => Rights::READ,
         (false, false) => Rights::READ.union(Rights::LIST),
     };
-    match needs.without(client.explain_rights(path, None).await?.rights) {
+    match needs.without(client.grants().explain_rights(path, None).await?.rights) {
         Rights::NONE => Ok(()),
         missing => Err(Failure::of(ErrorCode::Denied, format!("missing rights at {path}: {missing}"))),
     }
@@ -174,7 +176,7 @@ async fn check_new(client: &Client, new: &NewShare) -> Result<(), Failure> {
 /// For a dry run, checks that the bucket of `path` allows a link with the lifetime `expires`.
 async fn check_bucket(client: &Client, path: &RemotePath, expires: Option<Span>) -> Result<(), Failure> {
     let name = path.bucket().unwrap_or_default();
-    let Some(bucket) = client.find_bucket(name).await? else { return Ok(()) };
+    let Some(bucket) = client.buckets().find(name).await? else { return Ok(()) };
     if bucket.links == Some(false) {
         return Err(Failure::of(ErrorCode::Denied, format!("bucket '{name}' forbids share links")));
     }
@@ -192,8 +194,8 @@ async fn list(context: &Context, path: Option<&str>, user: Option<&str>) -> Resu
     let remote = path.map(str::parse::<Remote>).transpose()?;
     let client = context.connection(remote.as_ref().and_then(|remote| remote.profile.as_deref())).await?.client;
     let mut shares = match &remote {
-        Some(remote) => client.list_shares_below(&remote.path).all().await?,
-        None => client.list_shares(user).await?,
+        Some(remote) => client.shares().list_below(&remote.path).all().await?,
+        None => client.shares().list(user).await?,
     };
     if remote.is_none() && user.is_none() && !console.is_json() && manages_more(&client, shares.len()).await {
         console.note("other users have links to paths that you manage; `dbfs share list /` shows them too");
@@ -217,7 +219,7 @@ async fn list(context: &Context, path: Option<&str>, user: Option<&str>) -> Resu
 
 /// Whether the caller may revoke more than their `own` links. Returns false if the servers cannot tell.
 async fn manages_more(client: &Client, own: usize) -> bool {
-    let page = client.list_shares_below(&RemotePath::root()).next_page().await;
+    let page = client.shares().list_below(&RemotePath::root()).next_page().await;
     page.is_ok_and(|page| page.unwrap_or_default().len() > own)
 }
 

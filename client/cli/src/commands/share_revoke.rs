@@ -41,13 +41,13 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 async fn revoke_id(context: &Context, id: &str, dry_run: bool) -> Result<(), Failure> {
     let (console, client) = (&context.console, context.connection(None).await?.client);
     if dry_run {
-        let revocable = client.list_shares_below(&RemotePath::root()).all().await?;
+        let revocable = client.shares().list_below(&RemotePath::root()).all().await?;
         let share = revocable.into_iter().find(|share| share.id.eq_ignore_ascii_case(id));
         let missing = || Failure::of(ErrorCode::ShareNotFound, "none of the links that you may revoke has this id");
         let share = share.ok_or_else(missing)?;
         return print_planned(console, &share.id, &format!("revoke link {} to {}", share.id, share.path));
     }
-    client.revoke_share(id).await?;
+    client.shares().revoke(id).await?;
     console.answer(&json!({ "id": id, "changed": true }), || format!("link {id} revoked"))
 }
 
@@ -56,7 +56,7 @@ async fn revoke_path(context: &Context, remote: Remote, args: &Args) -> Result<(
     let client = context.connection(remote.profile.as_deref()).await?.client;
     let bucket: RemotePath = format!("/{}", path.bucket().unwrap_or_default()).parse()?;
     let (mut chosen, mut below) = (Vec::new(), 0);
-    for share in client.list_shares_below(&bucket).all().await? {
+    for share in client.shares().list_below(&bucket).all().await? {
         let shared: RemotePath = share.path.parse()?;
         if shared == *path || (args.recursive && path.contains(&shared)) {
             chosen.push(share);
@@ -85,7 +85,7 @@ async fn revoke_path(context: &Context, remote: Remote, args: &Args) -> Result<(
             console.item(&json!({ "path": id, "dry_run": true }), || format!("would revoke {link}"))?;
             continue;
         }
-        match client.revoke_share(&id).await {
+        match client.shares().revoke(&id).await {
             // The link has ended since the listing, or the caller has lost the right to revoke it.
             Err(error) if error.error_code() == ErrorCode::ShareNotFound => {
                 console.warn(&format!("link {id} is no longer among the links that you may revoke"));

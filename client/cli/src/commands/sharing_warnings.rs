@@ -131,11 +131,11 @@ impl Listed {
     async fn fetch(client: &Client, verb: Verb, ancestor: &RemotePath, is_complete: &mut bool) -> Self {
         let mut listed = Self::default();
         if verb == Verb::Move {
-            for link in items_of(client.list_shares_below(ancestor).all().await, is_complete) {
+            for link in items_of(client.shares().list_below(ancestor).all().await, is_complete) {
                 listed.links.add(&link.path, format!("{} of {} to {}", link.id, link.user, link.path));
             }
         }
-        for grant in items_of(client.list_grants(ancestor).all().await, is_complete).iter().filter(|it| !it.paused) {
+        for grant in items_of(client.grants().list(ancestor).all().await, is_complete).iter().filter(|it| !it.paused) {
             let kind = if grant.share { &mut listed.shares } else { &mut listed.grants };
             kind.add(grant.path.as_str(), format!("{} on {}", grant.grantee, grant.path));
         }
@@ -157,7 +157,7 @@ impl Listed {
 }
 
 async fn fetch_details(client: &Client, path: &RemotePath) -> Option<EntryDetails> {
-    client.stat_with_details(path).await.ok()?.details.map(|details| *details)
+    client.files().stat_with_details(path).await.ok()?.details.map(|details| *details)
 }
 
 fn warn_about_hidden(console: &Console, verb: Verb, path: &RemotePath, details: EntryDetails) {

@@ -48,17 +48,17 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let mut first = true;
     let (mut expiring, mut keys) = (None, None);
     loop {
-        let mut status = connection.client.report().await;
+        let mut status = connection.client.monitoring().report().await;
         let mut mounts = None;
         if let Ok(report) = &mut status {
             // Certificates and keys are checked only once, because that needs a connection to every server.
             let checking = expiring.is_none().then(|| check_certificates_and_keys(context, report));
-            let comparing =
-                has_admin_details(report).then(|| connection.client.compare_supernode_settings(&report.names));
+            let comparing = has_admin_details(report)
+                .then(|| connection.client.machines().compare_supernode_settings(&report.names));
             // Each of these may wait for a silent server.
             let (checked, own_links, listed, differences) = tokio::join!(
                 OptionFuture::from(checking),
-                connection.client.find_own_broken_links(report),
+                connection.client.monitoring().find_own_broken_links(report),
                 list_mounts(context, &connection.client, report),
                 OptionFuture::from(comparing),
             );

@@ -195,8 +195,11 @@ async fn run_phases(
             print_step(&context.console, roots, &step, &applied, args.dry_run)
         };
         let verb = if steps.phase.deletes() { "deleting" } else { "syncing" };
-        let at_once =
-            if steps.phase.is_sequential() || args.dry_run { 1 } else { most.min(client.files_at_once() as u64) };
+        let at_once = if steps.phase.is_sequential() || args.dry_run {
+            1
+        } else {
+            most.min(client.connection().files_at_once() as u64)
+        };
         let jobs = (
             steps.expected.clone(),
             futures::stream::iter(steps.jobs(roots).map(|job| job.map(|job| job.map(ordered)))),

@@ -238,8 +238,8 @@ async fn restore(context: &Context, args: &RestoreArgs) -> Result<(), Failure> {
         let target = to.as_ref().map(|to| item.target(Some(to))).transpose()?;
         let path: RemotePath = item.path.parse()?;
         let mut restored = match item.is_part {
-            true => connection.client.restore_part(id, &path, target.as_ref()).await,
-            false => connection.client.restore(id, target.as_ref()).await,
+            true => connection.client.trash().restore_part(id, &path, target.as_ref()).await,
+            false => connection.client.trash().restore(id, target.as_ref()).await,
         };
         prefixes.retain(|prefix| item.path.starts_with(prefix.as_str()));
         let is_gone = restored.as_ref().is_err_and(|error| error.kind() == Kind::NotFound);
@@ -353,7 +353,7 @@ async fn choose_by_id(
 ) -> Result<(), Failure> {
     let mut wanted: BTreeMap<u64, String> =
         ids.into_iter().filter_map(|name| Some((name.parse().ok()?, name))).collect();
-    let mut pages = connection.client.trash_entries(&RemotePath::root());
+    let mut pages = connection.client.trash().entries(&RemotePath::root());
     while !wanted.is_empty()
         && let Some(page) = pages.next_page().await?
     {
@@ -477,17 +477,17 @@ async fn empty(context: &Context, what: &[String], dry_run: bool) -> Result<(), 
     let mut parts = BatchResult::new(context, "emptied");
     let mut buckets: BTreeSet<String> = items.iter().map(|item| bucket_of(&item.path)).collect();
     for item in &items {
-        let purged = connection.client.purge_trash_item(item.id, &item.path.parse()?).await;
+        let purged = connection.client.trash().purge_item(item.id, &item.path.parse()?).await;
         parts.add(&item.name, purged, |()| print_emptied(console, &item.path, 1, None))?;
     }
     for path in chosen.reader() {
         let path = path?;
-        let emptied = connection.client.empty_trash(&path.parse()?).await;
+        let emptied = connection.client.trash().empty(&path.parse()?).await;
         parts.add(&path, emptied, |items| print_emptied(console, &path, items, None))?;
         buckets.insert(bucket_of(&path));
     }
     console.flush()?;
-    for details in connection.client.list_buckets().await.unwrap_or_default() {
+    for details in connection.client.buckets().list().await.unwrap_or_default() {
         let name = &details.name;
         if details.snapshot_count > 0 && (buckets.contains(name) || buckets.contains("")) {
             console.note(&format!("files that snapshots have still use space: see `dbfs snapshot list {name}`"));

@@ -247,7 +247,7 @@ async fn upload_one(uploader: Uploader<'_>, work: Work, mut options: UploadOptio
         Work::Directory { named, local, to } => {
             let metadata = attributes::read(&named, &local, args.preserve)?;
             let nanos = attributes::stored_nanos(&metadata);
-            let made = client.update_directory(&to, metadata).await;
+            let made = client.files().update_directory(&to, metadata).await;
             made.map_err(|error| with_upload_hint(error.into(), false))?;
             Ok(ItemOutcome::Directory(to, nanos))
         }

@@ -98,10 +98,10 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         Verb::Add { name, admin, quota, password_stdin } => {
             let password = secret::new_password(context, &name, password_stdin).await?;
             let role = if admin { Role::Admin } else { Role::User };
-            client.create_user(NewUser { name, password, role, quota }).await?
+            client.users().add(NewUser { name, password, role, quota }).await?
         }
         Verb::List => {
-            let users = client.list_users().await?;
+            let users = client.users().list().await?;
             if context.console.is_json() {
                 return users.iter().try_for_each(|user| {
                     let extra = json!({ "single_sign_on": user.single_sign_on });
@@ -115,18 +115,18 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         Verb::Set { name, quota, role } => {
             let mut changed = None;
             if let Some(quota) = quota {
-                changed = Some(client.set_quota(&name, quota.0).await?);
+                changed = Some(client.users().set_quota(&name, quota.0).await?);
             }
             // The role is changed last, because that may revoke this command's own login.
             if let Some(role) = role {
-                changed = Some(client.set_role(&name, role).await?);
+                changed = Some(client.users().set_role(&name, role).await?);
             }
             changed.ok_or_else(|| Failure::usage("nothing to change: use --quota or --role"))?
         }
         Verb::Passwd { name, password_stdin } => {
             let whose = name.as_deref().unwrap_or(&connection.user);
             let password = secret::new_password(context, whose, password_stdin).await?;
-            let user = client.set_password(name.as_deref(), &password).await?;
+            let user = client.users().set_password(name.as_deref(), &password).await?;
             if whose == connection.user
                 && let Err(failure) = context.log_in_with_new_password(&connection, &user.name, &password).await
             {
@@ -137,12 +137,12 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         Verb::Logout { name } => {
             let name = match name {
                 Some(name) => name,
-                None => client.whoami().await?.name,
+                None => client.users().whoami().await?.name,
             };
-            client.logout(Some(&name)).await?
+            client.users().logout(Some(&name)).await?
         }
-        Verb::Disable { name } => client.set_user_enabled(&name, false).await?,
-        Verb::Enable { name } => client.set_user_enabled(&name, true).await?,
+        Verb::Disable { name } => client.users().set_enabled(&name, false).await?,
+        Verb::Enable { name } => client.users().set_enabled(&name, true).await?,
         Verb::Relink(args) => return user_relink::run(context, client, args).await,
         Verb::Remove { name, dry_run } => return remove(context, client, name, dry_run).await,
     };
@@ -155,7 +155,7 @@ async fn remove(context: &Context, client: &Client, name: String, dry_run: bool)
             return Err(Failure::of(ErrorCode::Invalid, "you cannot remove yourself"));
         }
         preflight::require_users(client, std::slice::from_ref(&name)).await?;
-        let buckets = client.list_buckets().await?.into_iter();
+        let buckets = client.buckets().list().await?.into_iter();
         let owned: Vec<String> = buckets.filter(|bucket| bucket.owner == name).map(|bucket| bucket.name).collect();
         if !owned.is_empty() {
             return Err(Failure::of(ErrorCode::UserOwnsBuckets, format!("{name} owns buckets: {}", owned.join(", "))));
@@ -166,7 +166,7 @@ async fn remove(context: &Context, client: &Client, name: String, dry_run: bool)
         }
         context.confirm(format!("Remove {object}?")).await?;
     }
-    client.remove_user(&name).await?;
+    client.users().remove(&name).await?;
     context.console.answer(&json!({ "name": name, "changed": true }), || format!("user {name} removed"))
 }
 
@@ -177,9 +177,9 @@ fn role_parser() -> impl TypedValueParser<Value = Role> {
 /// Runs `whoami`: asks the servers to identify the caller, and prints that user.
 pub(crate) async fn whoami(context: &Context) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
-    let user = connection.client.whoami().await?;
+    let user = connection.client.users().whoami().await?;
     let Some(id) = connection.access_key_id else {
-        let buckets = connection.client.list_buckets().await?;
+        let buckets = connection.client.buckets().list().await?;
         let own = buckets.iter().filter(|details| details.owner == user.name);
         let usage: Option<UsageBreakdown> = own.map(|details| details.usage).sum();
         let holders = usage.and_then(describe_breakdown).map(|text| format!("; {text}")).unwrap_or_default();

@@ -47,7 +47,7 @@ struct Step {
 pub(super) async fn run(context: &Context, client: &client::Client, args: Args) -> Result<(), Failure> {
     let console = &context.console;
     let caller = preflight::require_admin(client).await?.name;
-    let known = client.sso_identities().await?;
+    let known = client.sso().identities().await?;
     let mut steps = plan(&known, &args)?;
     // A step that involves the caller may revoke this command's own login.
     steps.sort_by_key(|step| step.name == caller || step.replaces.as_ref() == Some(&caller));
@@ -61,7 +61,7 @@ pub(super) async fn run(context: &Context, client: &client::Client, args: Args) 
     }
     for step in &steps {
         if !args.dry_run {
-            client.relink_user(&step.name, step.identity.clone(), step.replaces.as_deref()).await?;
+            client.sso().relink_user(&step.name, step.identity.clone(), step.replaces.as_deref()).await?;
         }
         if !console.is_json() {
             console.line(&step.describe(if args.dry_run { "would relink" } else { "relinked" }))?;

@@ -101,8 +101,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 async fn list(console: &Console, client: &Client, remote: &Remote, now: WallTime) -> Result<(), Failure> {
     let path = &remote.path;
     let may_be_file = !remote.directory && path.components().count() > 1;
-    let is_found = (may_be_file && print_pages(console, client.versions(path, None), now).await?)
-        || print_pages(console, client.versions_below(path, None), now).await?;
+    let is_found = (may_be_file && print_pages(console, client.versions().list(path, None), now).await?)
+        || print_pages(console, client.versions().list_below(path, None), now).await?;
     if !is_found && destination::find(client, path).await?.is_none() {
         return Err(not_found(client, path, format!("{path} does not exist, and has no history")).await);
     }
@@ -156,7 +156,7 @@ async fn restore(console: &Console, client: &Client, path: &RemotePath, selectio
             Ok(found) if found.lost => return Err(client::Error::content_lost(path).into()),
             // Restoring a known version does not need the right `list`.
             Err(failure) if failure.code == ErrorCode::Denied => {
-                (version, false, client.stat_version(path, version).await?.size())
+                (version, false, client.files().stat_version(path, version).await?.size())
             }
             found => found.map(|found| (version, found.latest, found.size))?,
         },
@@ -178,7 +178,7 @@ async fn restore(console: &Console, client: &Client, path: &RemotePath, selectio
     if selection.dry_run {
         return print_planned(console, "restore", path, restored);
     }
-    let version = if is_current { restored } else { client.restore_version(path, restored).await?.version };
+    let version = if is_current { restored } else { client.versions().restore(path, restored).await?.version };
     forecast.report(console);
     let object = json!({ "path": path.as_str(), "version": version, "restored": restored, "changed": !is_current });
     console.answer(&object, || match is_current {
@@ -203,7 +203,7 @@ async fn delete(console: &Console, client: &Client, path: &RemotePath, selection
         warn("would be");
         return print_planned(console, "delete", path, version);
     }
-    match client.delete_version(path, version).await.map_err(Failure::from) {
+    match client.versions().delete(path, version).await.map_err(Failure::from) {
         Err(failure) if failure.code == ErrorCode::NotFound => {
             return Err(not_found(client, path, failure.message).await);
         }
@@ -244,7 +244,7 @@ async fn find_newest(
     path: &RemotePath,
     matches: impl Fn(&FileVersion) -> bool,
 ) -> Result<Option<FileVersion>, Failure> {
-    let mut pages = client.versions(path, None);
+    let mut pages = client.versions().list(path, None);
     while let Some(page) = pages.next_page().await? {
         if let Some(found) = page.into_iter().find(&matches) {
             return Ok(Some(found));
@@ -256,7 +256,7 @@ async fn find_newest(
 /// A failure whose hint says where the bucket keeps earlier versions.
 async fn not_found(client: &Client, path: &RemotePath, message: String) -> Failure {
     let bucket = path.bucket().unwrap_or_default();
-    let hint = match client.history_settings(bucket).await {
+    let hint = match client.versions().history_settings(bucket).await {
         _ if SnapshotPath::of(path).is_some() => "a snapshot has only one version of each file".to_owned(),
         Ok(settings) if settings.versioning == Versioning::Off => format!(
             "the bucket keeps no history: see `dbfs trash list`, or run `dbfs bucket set {bucket} --versioning on`"

@@ -144,7 +144,7 @@ async fn add(context: &Context, args: AddArgs) -> Result<(), Failure> {
     let new = args.load(console)?;
     // Without stdout, a generated secret would be lost.
     console.check_stdout()?;
-    let secret = context.connection(None).await?.client.add_webhook(new, dry_run).await?;
+    let secret = context.connection(None).await?.client.webhooks().add(new, dry_run).await?;
     if dry_run {
         return print_planned(console, &name, &format!("add webhook {name}"));
     }
@@ -163,7 +163,7 @@ async fn add(context: &Context, args: AddArgs) -> Result<(), Failure> {
 
 async fn list(context: &Context) -> Result<(), Failure> {
     let console = &context.console;
-    let webhooks = context.connection(None).await?.client.list_webhooks().await?;
+    let webhooks = context.connection(None).await?.client.webhooks().list().await?;
     if console.is_json() {
         return webhooks.iter().try_for_each(|webhook| console.object(webhook));
     }
@@ -182,7 +182,7 @@ async fn list(context: &Context) -> Result<(), Failure> {
 async fn resume(context: &Context, change: ChangeArgs, discard_backlog: bool) -> Result<(), Failure> {
     let ChangeArgs { name, dry_run } = change;
     let client = context.connection(None).await?.client;
-    client.resume_webhook(&name, discard_backlog, true).await?;
+    client.webhooks().resume(&name, discard_backlog, true).await?;
     let effect = if discard_backlog { ", and discard its waiting events" } else { "" };
     if dry_run {
         return print_planned(&context.console, &name, &format!("resume webhook {name}{effect}"));
@@ -190,15 +190,15 @@ async fn resume(context: &Context, change: ChangeArgs, discard_backlog: bool) ->
     if discard_backlog {
         context.confirm(format!("Resume webhook {name}{effect}?")).await?;
     }
-    client.resume_webhook(&name, discard_backlog, false).await?;
+    client.webhooks().resume(&name, discard_backlog, false).await?;
     context.console.answer(&json!({ "name": name, "state": "active" }), || format!("webhook {name} is active"))
 }
 
 async fn remove(context: &Context, change: ChangeArgs, force: bool) -> Result<(), Failure> {
     let ChangeArgs { name, dry_run } = change;
     let client = context.connection(None).await?.client;
-    client.remove_webhook(&name, force, true).await?;
-    let webhooks = client.list_webhooks().await?;
+    client.webhooks().remove(&name, force, true).await?;
+    let webhooks = client.webhooks().list().await?;
     let in_use =
         webhooks.iter().find(|webhook| webhook.name.eq_ignore_ascii_case(&name) && !webhook.buckets.is_empty());
     let effect = in_use.map_or_else(String::new, |webhook| {
@@ -208,7 +208,7 @@ async fn remove(context: &Context, change: ChangeArgs, force: bool) -> Result<()
         return print_planned(&context.console, &name, &format!("remove webhook {name}{effect}"));
     }
     context.confirm(format!("Remove webhook {name}{effect}?")).await?;
-    client.remove_webhook(&name, force, false).await?;
+    client.webhooks().remove(&name, force, false).await?;
     context.console.answer(&json!({ "name": name, "state": "removed" }), || format!("webhook {name} is removed"))
 }
 

@@ -243,7 +243,7 @@ impl CopyPlan {
             Ok((item, result))
         };
         let print = |(item, result): (Item, R)| print(&item, result).map(|()| item.source.path.to_string());
-        let at_once = FILES_AT_ONCE.min(client.files_at_once()) as u64;
+        let at_once = FILES_AT_ONCE.min(client.connection().files_at_once()) as u64;
         let parts = parallel::run(context, verbs, jobs, at_once, limited, print).await;
         client.finish_reports().await;
         parts
@@ -262,7 +262,7 @@ async fn check_destination(client: &Client, destination: &RemotePath, first: &Re
     // Use the bucket list to check that the bucket exists. Earlier checks cannot tell: the target's parents may be
     // hidden from a grantee, and an admin has all rights even in a missing bucket.
     if nearest.is_none()
-        && (may_write != Some(true) || client.list_buckets().await?.iter().all(|listed| listed.name != bucket))
+        && (may_write != Some(true) || client.buckets().list().await?.iter().all(|listed| listed.name != bucket))
     {
         let message = format!("there is no bucket {bucket:?} in which you may write to {first}");
         return Err(at(Failure::of(ErrorCode::NotFound, message).hint("`dbfs bucket list` shows your buckets")));
@@ -306,6 +306,7 @@ async fn expand(
     let mut last = root;
     if !is_file {
         let mut pages = client
+            .files()
             .list_with_markers(&from, ListOptions { recursive: true, directories: true, ..ListOptions::default() });
         while let Some(page) = pages.next_page().await.map_err(|error| Failure::from(error).at(from.as_str()))? {
             for entry in page {
@@ -332,7 +333,8 @@ async fn compare(
         (true, false) => Err(destination::is_a_directory(to.as_str())),
         (false, true) => Err(destination::not_a_directory(to.as_str())),
         (true, true)
-            if existing != OverwritePolicy::Ignore && client.is_copy_of(&there, &source).await.map_err(at)? =>
+            if existing != OverwritePolicy::Ignore
+                && client.files().is_copy_of(&there, &source).await.map_err(at)? =>
         {
             Ok(Record { same: there.version().map(VersionId::get), ..record })
         }

@@ -77,11 +77,14 @@ impl DirectoryTimes {
 async fn store_one(client: &Client, directory: Directory) -> Result<(), Failure> {
     let path: RemotePath = directory.remote.parse()?;
     if !directory.is_uploaded {
-        return match client.set_directory_time(&path, directory.nanos).await {
+        return match client.files().set_directory_time(&path, directory.nanos).await {
             Err(error) if !matches!(error.kind(), Kind::NotFound | Kind::Conflict) => Err(error.into()),
             _ => Ok(()),
         };
     }
-    client.update_directory(&path, BTreeMap::from([(MODIFIED_NANOS.to_owned(), directory.nanos.to_string())])).await?;
+    client
+        .files()
+        .update_directory(&path, BTreeMap::from([(MODIFIED_NANOS.to_owned(), directory.nanos.to_string())]))
+        .await?;
     Ok(())
 }

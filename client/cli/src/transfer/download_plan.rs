@@ -308,7 +308,7 @@ impl DownloadRequest<'_> {
         // An earlier version can exist without a current file. If the version lookup fails, the source may still be a
         // pattern.
         if let (Some(version), [Remote { path, directory: false, .. }]) = (self.version, sources)
-            && let Ok(file) = self.client.stat_version(path, version).await
+            && let Ok(file) = self.client.files().stat_version(path, version).await
         {
             return ResolvedSources::one_file(self.place, Entry { path: path.clone(), ..file });
         }

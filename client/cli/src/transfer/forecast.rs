@@ -12,7 +12,7 @@ use crate::output::failure::Failure;
 
 /// Asks the supernodes. The fate is unknown if they do not tell it, for example because they are too old.
 pub(crate) async fn fetch(client: &Client, path: &RemotePath, removal: Removal) -> Result<Fate, Failure> {
-    match client.forecast(path, removal).await {
+    match client.files().forecast(path, removal).await {
         Ok(fate) => Ok(fate),
         Err(error) if error.kind().is_passing() => Err(Failure::from(error).at(path.as_str())),
         Err(_) => Ok(Fate::Unknown),
@@ -112,7 +112,7 @@ impl Replaced {
         let Some(entry) = self.entry.as_ref().filter(|_| forecast.is_uncertain()) else {
             return forecast.report(console);
         };
-        let mut pages = client.trash(&entry.path);
+        let mut pages = client.trash().list(&entry.path);
         loop {
             match pages.next_page().await {
                 Ok(Some(items)) if items.iter().any(|item| item.version == entry.version()) => return,

@@ -53,7 +53,7 @@ pub(crate) struct TransferOptions {
 impl TransferOptions {
     /// The number of files to transfer in parallel: the value of `-j`, or fewer if the open file limit is low.
     pub(crate) fn files_at_once(&self, client: &Client) -> u64 {
-        self.jobs.min(client.files_at_once() as u64)
+        self.jobs.min(client.connection().files_at_once() as u64)
     }
 }
 

@@ -11,7 +11,7 @@ use crate::output::failure::Failure;
 
 /// The caller's rights at `path`; `None` if the servers refuse to report them.
 pub(crate) async fn fetch(client: &Client, path: &RemotePath) -> Result<Option<Rights>, Failure> {
-    match client.explain_rights(path, None).await {
+    match client.grants().explain_rights(path, None).await {
         Ok(explanation) => Ok(Some(explanation.rights)),
         Err(error) if error.kind().is_passing() => Err(Failure::from(error).at(path.as_str())),
         Err(_) => Ok(None),

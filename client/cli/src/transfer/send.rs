@@ -21,7 +21,7 @@ pub(crate) async fn send_one(
     options: UploadOptions,
 ) -> Result<UploadDetails, Failure> {
     let Some(local) = &item.local else {
-        return Ok(client.upload_with_details(stdin.source(), &item.to, options).await?);
+        return Ok(client.uploads().send(stdin.source(), &item.to, options).await?);
     };
     let local = &PinnedPath::below(&item.named, local).map_err(|error| Failure::local("cannot open", local, &error))?;
     let Some(unfinished) = states.state_file(local.path(), &item.to) else {
@@ -36,7 +36,7 @@ pub(crate) async fn send_one(
                 unfinished.note(&format!("{name} is uploaded from the beginning: {why}"));
             }
         }
-        let aborted = options.shutdown.guard(Box::pin(client.forget_upload(&state))).await;
+        let aborted = options.shutdown.guard(Box::pin(client.uploads().forget(&state))).await;
         aborted.unwrap_or(Err(Error::Interrupted))?;
         unfinished.delete();
     }
@@ -55,7 +55,7 @@ async fn upload(
 ) -> Result<UploadDetails, Error> {
     match item.only_changes {
         true => client.upload_changes(Source::pinned_file(local.clone()), &item.to, options).await,
-        false => client.upload_with_details(Source::pinned_file(local.clone()), &item.to, options).await,
+        false => client.uploads().send(Source::pinned_file(local.clone()), &item.to, options).await,
     }
 }
 
@@ -84,8 +84,8 @@ async fn resume(
     }
     let kept = unfinished.save_periodically(&options.checkpoint);
     let result = match item.only_changes {
-        true => client.resume_upload_changes(state, Source::pinned_file(local.clone()), options.clone()).await,
-        false => client.resume_upload(state, Source::pinned_file(local.clone()), options.clone()).await,
+        true => client.uploads().resume_changes(state, Source::pinned_file(local.clone()), options.clone()).await,
+        false => client.uploads().resume(state, Source::pinned_file(local.clone()), options.clone()).await,
     };
     drop(kept);
     let details = match result {

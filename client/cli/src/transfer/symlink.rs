@@ -49,7 +49,7 @@ pub(crate) async fn upload(
         options.metadata.entry(key).or_insert(value);
     }
     options.metadata.insert(TYPE.to_owned(), SYMLINK.to_owned());
-    Ok(client.upload_with_details(Source::bytes(text.into_os_string().into_vec()), to, options).await?)
+    Ok(client.uploads().send(Source::bytes(text.into_os_string().into_vec()), to, options).await?)
 }
 
 pub(crate) async fn download(

@@ -25,7 +25,7 @@ pub(crate) async fn walk(
     path: &RemotePath,
     mut visit: impl FnMut(&TrashItem) -> Result<WalkControl, Failure>,
 ) -> Result<(), Failure> {
-    let mut open: Vec<(Pages<TrashItem>, VecDeque<TrashItem>)> = vec![(client.trash_entries(path), VecDeque::new())];
+    let mut open: Vec<(Pages<TrashItem>, VecDeque<TrashItem>)> = vec![(client.trash().entries(path), VecDeque::new())];
     while let Some((pages, fetched)) = open.last_mut() {
         let Some(entry) = fetched.pop_front() else {
             // An empty page is not necessarily the last one.
@@ -37,7 +37,7 @@ pub(crate) async fn walk(
         };
         match visit(&entry)? {
             WalkControl::Descend if entry.version.is_none() => {
-                open.push((client.trash_children(&entry), VecDeque::new()));
+                open.push((client.trash().children(&entry), VecDeque::new()));
             }
             WalkControl::Descend | WalkControl::Skip => {}
             WalkControl::Stop => break,

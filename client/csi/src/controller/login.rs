@@ -76,7 +76,7 @@ impl Credentials {
         }
         let fallback = client.login(&self.user, &self.password).await?;
         let user = NewUser { name: OWN_USER.to_owned(), password: password.to_owned(), role: Role::Admin, quota: None };
-        match client.create_user(user).await {
+        match client.users().add(user).await {
             Ok(_) => client.login(OWN_USER, password).await,
             Err(error) if error.error_code() == ErrorCode::UserExists => {
                 tracing::warn!("{OWN_USER} exists, but cannot log in with {OWN_PASSWORD}; using DBFS_USER instead");
@@ -121,7 +121,7 @@ async fn renew_until_failure(
 async fn watch_token(client: &Client, clock: &Clock) -> Result<Infallible, client::Error> {
     loop {
         clock.sleep(CHECK_INTERVAL).await;
-        client.whoami().await?;
+        client.users().whoami().await?;
     }
 }
 

@@ -34,7 +34,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let credentials = Credentials::read(context)?;
     let client = context.connect(&context.target(None)?, None).await?;
     credentials.log_in(&client).await?;
-    let buckets = client.list_buckets().await?;
+    let buckets = client.buckets().list().await?;
     let ids: Vec<VolumeId> = buckets
         .iter()
         .filter(|it| args.volumes.is_empty() || args.volumes.contains(&it.name))
@@ -52,7 +52,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let mut revoked = 0;
     for id in &ids {
         let current = crate::volume::derive_key(&credentials.seed, id.as_str()).id;
-        let keys = client.list_keys(Some(id.as_str())).await?;
+        let keys = client.keys().list(Some(id.as_str())).await?;
         if keys.iter().all(|key| key.id != current) {
             created += 1;
             if !dry_run {
@@ -62,7 +62,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         for old in keys.iter().filter(|key| args.revoke_old && key.name == KEY_NAME && key.id != current) {
             revoked += 1;
             if !dry_run {
-                client.revoke_key(&old.id).await?;
+                client.keys().revoke(&old.id).await?;
             }
         }
     }

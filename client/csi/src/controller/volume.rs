@@ -48,7 +48,7 @@ impl Volume {
         let size = bucket.quota.unwrap_or(capacity.preferred());
         if bucket.quota.is_none() {
             settings.quota_bytes = Some(Some(size.get()).into());
-            client.update_bucket(id.as_str(), settings).await.map_err(to_unfinished)?;
+            client.buckets().update(id.as_str(), settings).await.map_err(to_unfinished)?;
         } else if !capacity.accepts(size) || !difference(&settings, &bucket.config).is_empty() {
             return Err(Status::already_exists(format!("volume {id} exists with another size or other parameters")));
         }
@@ -59,7 +59,7 @@ impl Volume {
     /// Checks `settings` first, so that a wrong StorageClass leaves nothing behind.
     async fn create_bucket(&self, settings: &BucketConfig, random: &Random) -> Result<BucketDetails, Status> {
         let name = self.id.as_str();
-        match self.client.check_bucket_config(name, settings, ConfigureMode::Create).await {
+        match self.client.buckets().check_config(name, settings, ConfigureMode::Create).await {
             // The check counts the bucket against the controller's account, which will not own it.
             Err(error) if error.error_code() == ErrorCode::AccessLimit => {}
             checked => checked.map_err(to_status)?,
@@ -67,12 +67,12 @@ impl Volume {
         // Nobody needs this password.
         let password = blake3::Hash::from_bytes(random.bytes()).to_hex().to_string();
         let user = NewUser { name: name.to_owned(), password, role: Role::User, quota: None };
-        match self.client.create_user(user).await {
+        match self.client.users().add(user).await {
             Ok(_) => self.require_bucket().await,
             // An interrupted deletion has left the user.
             Err(error) if error.error_code() == ErrorCode::UserExists => {
                 let config = BucketConfig { owner: Some(name.to_owned()), ..BucketConfig::default() };
-                self.client.configure_bucket(name, &config, ConfigureMode::Create).await.map_err(to_unfinished)
+                self.client.buckets().configure(name, &config, ConfigureMode::Create).await.map_err(to_unfinished)
             }
             Err(error) => Err(to_unfinished(error)),
         }
@@ -85,7 +85,7 @@ impl Volume {
         key.user = Some(self.id.to_string());
         key.name = KEY_NAME.to_owned();
         key.credentials = Some(KeyCredentials::new(derived.id, derived.secret));
-        self.client.create_key(key).await.map(drop)
+        self.client.keys().create(key).await.map(drop)
     }
 
     /// Never lowers the quota, and sets none if an administrator has removed it. Returns the size.
@@ -96,7 +96,7 @@ impl Volume {
             return Ok(current);
         }
         let config = BucketConfig { quota_bytes: Some(Some(wanted.get()).into()), ..BucketConfig::default() };
-        self.client.update_bucket(self.id.as_str(), config).await.map_err(to_status)?;
+        self.client.buckets().update(self.id.as_str(), config).await.map_err(to_status)?;
         Ok(wanted)
     }
 
@@ -107,13 +107,13 @@ impl Volume {
             Some(bucket) if id.owns(&bucket) => {
                 self.check_unused(&bucket).await?;
                 cli::purge_bucket(client, &id.path(), bucket.history(), now).await.map_err(to_status)?;
-                // Unlike `Client::delete_bucket`, this also releases the purged files and unfinished uploads.
+                // Unlike `Buckets::delete`, this also releases the purged files and unfinished uploads.
                 client.objects().delete_bucket(id.as_str()).await.map_err(to_status)?;
             }
             Some(_) => tracing::warn!(volume = %id, "the bucket has another owner, and is kept"),
             None => {}
         }
-        match client.remove_user(id.as_str()).await {
+        match client.users().remove(id.as_str()).await {
             Err(error) if error.kind() == Kind::NotFound => Ok(()),
             removed => removed.map_err(to_status),
         }
@@ -143,7 +143,7 @@ impl Volume {
     }
 
     async fn find_bucket(&self) -> Result<Option<BucketDetails>, Status> {
-        self.client.find_bucket(self.id.as_str()).await.map_err(to_status)
+        self.client.buckets().find(self.id.as_str()).await.map_err(to_status)
     }
 }
 

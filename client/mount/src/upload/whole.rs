@@ -92,19 +92,15 @@ impl Uploader {
             purpose: Some(self.purpose(Some(job.target.clone()))),
             ..UploadOptions::default()
         };
-        let upload =
-            match self.servers.client.upload_with_details(Source::bytes(bytes), &job.location.path, options).await {
-                Ok(details) => {
-                    return Ok(SmallVersion {
-                        version: details.receipt.version.get(),
-                        is_at_target: details.is_at_target,
-                    });
-                }
-                Err(client::Error::OutcomeUnknown { upload: Some(upload), .. }) => upload,
-                Err(error) => return Err(self.servers.to_error(&error)),
-            };
+        let upload = match self.servers.client.uploads().send(Source::bytes(bytes), &job.location.path, options).await {
+            Ok(details) => {
+                return Ok(SmallVersion { version: details.receipt.version.get(), is_at_target: details.is_at_target });
+            }
+            Err(client::Error::OutcomeUnknown { upload: Some(upload), .. }) => upload,
+            Err(error) => return Err(self.servers.to_error(&error)),
+        };
         let abort = || async {
-            match self.servers.client.abort_upload(upload).await {
+            match self.servers.client.uploads().abort(upload).await {
                 Err(error) if error.error_code() == ErrorCode::Published => Ok(true),
                 Err(error) if error.kind().is_passing() && !error.is_upload_over() => {
                     Err(Error::from(&error).with_errno(PASSING))

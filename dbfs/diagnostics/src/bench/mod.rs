@@ -100,7 +100,7 @@ async fn measure(
     args: &Args,
 ) -> Result<Report, Failure> {
     connection.client.make_directory(place, BTreeMap::new()).await?;
-    let status = connection.client.status().await?;
+    let status = connection.client.monitoring().status().await?;
     let mut report = Report::new(workload, &status.clusters, args.congestion.as_deref());
     report.phases = transfers::run(context, &connection.client, place, workload).await?;
     if args.baseline {

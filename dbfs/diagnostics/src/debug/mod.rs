@@ -205,11 +205,11 @@ async fn add_installation(context: &Context, archive: &mut Archive, redactor: &m
     let status = async {
         let client = context.connection_without_quorum().await?.client;
         // If the users cannot be listed, fewer names can be redacted.
-        let users = client.list_users().await.into_iter().flatten().map(|user| user.name);
+        let users = client.users().list().await.into_iter().flatten().map(|user| user.name);
         // Do not redact "admin", the usual first administrator, because it is also a configuration key.
         redactor.users.extend(users.filter(|user| user != "admin"));
-        redactor.users.extend(client.stores().await.into_iter().flatten().map(|store| store.name));
-        let report = client.report().await?;
+        redactor.users.extend(client.stores().list().await.into_iter().flatten().map(|store| store.name));
+        let report = client.monitoring().report().await?;
         let (health, problems) = report.assess();
         // The rest of the report has names and URLs that the redactor does not know.
         let installation = json!({

@@ -106,7 +106,7 @@ async fn list_and_search(demo: &DemoEnvironment, client: &Client, samples: &Samp
     demo.dbfs(&["list", "-l", "/admin"], Exit::Ok).await?;
     demo.dbfs(&["search", "/admin", "*.bin", "--size", "+1K"], Exit::Ok).await?;
     demo.dbfs(&["stat", FIRST], Exit::Ok).await?;
-    let placement = client.placement(&path(FIRST)?, None).await?;
+    let placement = client.files().placement(&path(FIRST)?, None).await?;
     let two = placement.chunks.iter().all(|chunk| {
         let nodes: BTreeSet<NodeId> = chunk.copies.iter().map(|copy| copy.node).collect();
         nodes.len() >= 2
@@ -147,7 +147,7 @@ async fn kill_node(
         async move { client.upload(source, &to, options).await }
     });
     let (cluster, primary) = first_primary(demo, &checkpoint, &upload).await?;
-    let status = client.status().await?;
+    let status = client.monitoring().status().await?;
     let name = node_name(&status, &cluster, primary)?;
     let at = progress.now();
     demo.kill(&name)?;
@@ -191,7 +191,7 @@ async fn first_primary(
 async fn kill_leader(demo: &mut DemoEnvironment, client: &Client, name: &str) -> Result<String, Failure> {
     demo.print_step("6. Kill the leader of that cluster")?;
     let clock = demo.context.seams.clock.clone();
-    let status = client.status().await?;
+    let status = client.monitoring().status().await?;
     let cluster = status
         .clusters
         .iter()
@@ -203,7 +203,7 @@ async fn kill_leader(demo: &mut DemoEnvironment, client: &Client, name: &str) ->
     demo.kill(leader)?;
     demo.print_result(&format!("killed {leader}, the leader of {cluster} in term {term}"))?;
     loop {
-        let now = client.status().await?;
+        let now = client.monitoring().status().await?;
         let state = now.clusters.iter().find(|state| state.name == *cluster);
         if let Some(state) = state
             && let Some(new) = &state.leader
@@ -228,7 +228,7 @@ async fn await_repair(demo: &DemoEnvironment, client: &Client, killed: &[String]
     let began = clock.now();
     let mut died = None;
     loop {
-        let status = client.status().await?;
+        let status = client.monitoring().status().await?;
         let nodes = status.clusters.iter().flat_map(|cluster| &cluster.nodes);
         let dead = nodes.filter(|node| killed.contains(&node.member.name) && node.state == NodeState::Dead).count();
         if dead == killed.len() {
@@ -320,7 +320,7 @@ async fn kill_cluster(demo: &mut DemoEnvironment, client: &Client, dead: &[Strin
     copied.ok_or_else(|| demo_failure(format!("files are still behind after {}", human::span(COPIES_TIMEOUT))))??;
 
     // Kill the cluster that serves the first file, so that the download has to fail over.
-    let victim = client.placement(&path(remote)?.join(&name(0))?, None).await?.cluster;
+    let victim = client.files().placement(&path(remote)?.join(&name(0))?, None).await?.cluster;
     let cluster = demo.plan.clusters.iter().find(|cluster| Some(&cluster.name) == victim.as_ref()).cloned();
     let cluster = cluster.ok_or_else(|| demo_failure(format!("no cluster stores {remote}")))?;
     for node in cluster.nodes.iter().filter(|node| !dead.contains(&node.name)) {

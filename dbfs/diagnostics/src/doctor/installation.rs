@@ -20,7 +20,7 @@ const SYNC_MAX: Duration = Duration::from_millis(100);
 pub(super) async fn check(context: &Context) -> Result<Vec<Finding>, Failure> {
     let target = context.target(None)?;
     let connection = context.connection_without_quorum().await?;
-    let report = connection.client.report().await?;
+    let report = connection.client.monitoring().report().await?;
     let mut findings = check_report(&report);
     findings.extend(endpoints::probe(context, &report).await);
     if report.names.leader.is_some() {

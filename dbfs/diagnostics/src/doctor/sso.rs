@@ -10,10 +10,10 @@ use supernode::config::{Sso, issuers};
 use super::finding::Finding;
 
 pub(super) async fn check_installation(client: &Client) -> Vec<Finding> {
-    if !matches!(client.sso_provider().await, Ok(Some(_))) {
+    if !matches!(client.sso().provider().await, Ok(Some(_))) {
         return Vec::new();
     }
-    match client.sso_identities().await {
+    match client.sso().identities().await {
         Ok(known) => {
             check_restriction(&known.issuer, known.restricted).into_iter().chain(check_users(&known)).collect()
         }

@@ -137,11 +137,11 @@ async fn read_source(source: &Source, mapping: &Mapping) -> Result<Wanted, sourc
 
 /// `None` if the bucket does not exist and can be created.
 async fn read_destination(client: &Client, bucket: &str) -> Result<Option<Destination>, Failure> {
-    if client.find_bucket(bucket).await?.is_none() {
-        match client.check_bucket_config(bucket, &BucketConfig::default(), ConfigureMode::Create).await {
+    if client.buckets().find(bucket).await?.is_none() {
+        match client.buckets().check_config(bucket, &BucketConfig::default(), ConfigureMode::Create).await {
             Ok(()) => return Ok(None),
             // A concurrent import may have just created it.
-            Err(error) if client.find_bucket(bucket).await?.is_none() => return Err(error.into()),
+            Err(error) if client.buckets().find(bucket).await?.is_none() => return Err(error.into()),
             Err(_) => {}
         }
     }

@@ -167,6 +167,6 @@ fn step_order_error(what: &str, step: &str) -> Failure {
 
 /// Returns a message for each address that does not present a certificate from the CA `ca_pem`.
 async fn untrusted_servers(context: &Context, ca_pem: &str) -> Result<Vec<String>, Failure> {
-    let installation = context.connection_without_quorum().await?.client.status().await?;
+    let installation = context.connection_without_quorum().await?.client.monitoring().status().await?;
     Ok(probe_servers(context, ca_pem, &installation).await?.unreachable)
 }

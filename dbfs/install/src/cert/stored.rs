@@ -20,13 +20,13 @@ const POLL_PERIOD: Duration = Duration::from_secs(1);
 pub(super) async fn upload(context: &Context, directory: &Path) -> Result<(), Failure> {
     let authority = identity::open_authority(directory)?;
     let client = context.connection(None).await?.client;
-    client.set_authority(authority.certificate_pem(), &authority.keys_pem()).await?;
+    client.machines().set_authority(authority.certificate_pem(), &authority.keys_pem()).await?;
     context.console.note("The supernodes and their backups now hold the CA's key. `dbfs invite` adds a machine.");
     identity::print_authority(context, directory, &authority)
 }
 
 pub(super) async fn download(context: &Context, directory: &Path) -> Result<(), Failure> {
-    let authority = context.connection(None).await?.client.authority().await?;
+    let authority = context.connection(None).await?.client.machines().authority().await?;
     for (name, content) in [("ca.pem", authority.certificate_pem()), ("ca.key", &authority.keys_pem())] {
         let path = directory.join(name);
         if path.exists() && !common::text::read(&path).is_ok_and(|there| there.trim_end() == content.trim_end()) {
@@ -41,7 +41,7 @@ pub(super) async fn download(context: &Context, directory: &Path) -> Result<(), 
 pub(super) async fn find_holder(context: &Context, authority: &Authority) -> Option<Client> {
     let ask = async {
         let client = context.connection(None).await?.client;
-        let stored = client.authority_certificates().await?;
+        let stored = client.machines().authority_certificates().await?;
         Ok::<_, Failure>(authority.trusts_signer_of(&stored).then_some(client))
     };
     let has_no_copy = [ErrorCode::NoProfile, ErrorCode::NoHome, ErrorCode::NoCa];
@@ -60,7 +60,7 @@ pub(super) async fn find_holder(context: &Context, authority: &Authority) -> Opt
 pub(super) async fn upload_step(context: &Context, client: &Client, authority: &Authority) -> Result<(), Failure> {
     let clock = &context.seams.clock;
     let deadline = clock.now() + FOLLOW_TIMEOUT;
-    while let Err(error) = client.set_authority(authority.certificate_pem(), &authority.keys_pem()).await {
+    while let Err(error) = client.machines().set_authority(authority.certificate_pem(), &authority.keys_pem()).await {
         if error.error_code() != ErrorCode::Rotation || clock.now() > deadline {
             return Err(error.into());
         }

@@ -105,7 +105,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 
 /// Reads the status of the installation, and refuses a name that it has used.
 async fn check_name(context: &Context, name: &str) -> Result<Report, Failure> {
-    let report = context.connection(None).await?.client.report().await?;
+    let report = context.connection(None).await?.client.monitoring().report().await?;
     if report.retired_clusters.iter().any(|retired| retired == name) {
         let message = format!("cluster {name} was retired, and its name cannot be used again");
         return Err(Failure::of(ErrorCode::Exists, message).at(name).hint("choose another name"));

@@ -88,7 +88,7 @@ fn report(
 
 async fn show_status(context: &Context) -> Result<(), Failure> {
     let console = &context.console;
-    let report = context.connection_without_quorum().await?.client.report().await?;
+    let report = context.connection_without_quorum().await?.client.monitoring().report().await?;
     let servers = encryption::ask_servers(context, &report).await?;
     if let Some(key) = report.backup.and_then(|backup| backup.key_without_backup) {
         encryption::warn_of_key(context, &key);

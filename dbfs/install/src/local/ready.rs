@@ -81,7 +81,9 @@ pub(crate) async fn wait(
             known = context.shutdown.guard(clock.timeout(timeout, logging_in)).await.flatten().flatten();
         }
         let status = match &known {
-            Some((client, Some(_))) => clock.timeout(REQUEST_TIMEOUT, client.report()).await.and_then(Result::ok),
+            Some((client, Some(_))) => {
+                clock.timeout(REQUEST_TIMEOUT, client.monitoring().report()).await.and_then(Result::ok)
+            }
             _ => None,
         };
         let gateways = gateway_rows(plan, status.as_ref());

@@ -81,13 +81,15 @@ async fn write_if_due(context: Context, settings: Settings, client: Client, is_o
         return Ok(());
     }
     let keys = settings.base.encryption.load(&context).await?;
-    let ListBackupsReply { clusters, timeline, .. } = client.list_backups(ListBackupsRequest {}).await?;
-    let stores = client.stores_to_back_up().await?;
+    let ListBackupsReply { clusters, timeline, .. } = client.backups().list(ListBackupsRequest {}).await?;
+    let stores = client.backups().stores_to_back_up().await?;
     let writer =
         Writer::open(&directory, keys, clock.clone(), context.seams.random.clone()).await.map_err(to_failure)?;
     let writer = writer.beside(&directory, settings.base.supernode.limits.disk_reserve_bytes);
     let writer = writer.scheduled_by(Author { timeline, interval_millis });
-    let backup =
-        writer.write(clusters, stores, true, |request| client.read_snapshot(request)).await.map_err(write_failure)?;
+    let backup = writer
+        .write(clusters, stores, true, |request| client.backups().read_snapshot(request))
+        .await
+        .map_err(write_failure)?;
     writer.prune(backup, schedule.keep as usize).await.map(drop).map_err(to_failure)
 }

@@ -82,7 +82,7 @@ impl Session {
             Box::pin(founding::complete(context, &client, data, settings, record, &request)).await?;
             outcome.has_founded = true;
         }
-        let mut reply = client.check_in(report, Some(configuration)).await?;
+        let mut reply = client.machines().check_in(report, Some(configuration)).await?;
         outcome.shared = reply.shared.take();
         outcome.reply = Some(reply);
         if !record.roles.contains(&ServerRole::Supernode) {
@@ -90,7 +90,7 @@ impl Session {
         }
         self.log_in(context, &client, machine).await?;
         let saved = self.save_profile(context, machine);
-        let status = outcome.status.insert(client.report().await?);
+        let status = outcome.status.insert(client.monitoring().report().await?);
         outcome.retired = retire::retire_unneeded(&client, status, record).await;
         saved
     }
@@ -105,7 +105,7 @@ impl Session {
             return Ok(client.clone());
         }
         let client = context.connect(&target, self.login.as_ref().map(|admin| admin.login.token.clone())).await?;
-        client.on_wait(|reason| tracing::debug!(reason, "the check-in is waiting"));
+        client.connection().on_wait(|reason| tracing::debug!(reason, "the check-in is waiting"));
         self.connection = Some((target, client.clone()));
         Ok(client)
     }
@@ -114,11 +114,11 @@ impl Session {
     async fn log_in(&mut self, context: &Context, client: &Client, machine: &Machine) -> Result<(), Failure> {
         let clock = &context.seams.clock;
         let is_fresh = self.login.as_ref().is_some_and(|admin| clock.now() < admin.renew_at);
-        if is_fresh && !client.whoami().await.is_err_and(|error| error.is_denied()) {
+        if is_fresh && !client.users().whoami().await.is_err_and(|error| error.is_denied()) {
             return Ok(());
         }
-        let login = client.log_in_machine(&machine.key).await?;
-        client.set_token(login.token.clone());
+        let login = client.machines().log_in(&machine.key).await?;
+        client.connection().set_token(login.token.clone());
         let renew_at = clock.now() + login.expires_in / 2;
         self.login = Some(AdminLogin { renew_at, expires: expiry(clock.wall(), &login), login });
         Ok(())

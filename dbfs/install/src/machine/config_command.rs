@@ -190,7 +190,7 @@ fn validate_on(machine: &MachineSettings, shared: &Values) -> Result<(), Failure
 async fn store(context: &Context, change: &Change, key: &str, value: Option<String>) -> Result<(), Failure> {
     let console = &context.console;
     let client = context.connection(None).await?.client;
-    let current = client.shared_settings().await?;
+    let current = client.machines().shared_settings().await?;
     let mut shared = to_values(&current.settings);
     match &value {
         Some(value) => {
@@ -206,7 +206,7 @@ async fn store(context: &Context, change: &Change, key: &str, value: Option<Stri
         None => check_shareable(key)?,
     }
     if !change.dry_run {
-        client.change_shared_setting(key, value.as_deref()).await?;
+        client.machines().change_shared_setting(key, value.as_deref()).await?;
     }
     let row = describe(key, &shared, &current.machines);
     for Override { machine, .. } in &row.overrides {
@@ -225,7 +225,7 @@ async fn wait_until_applied(context: &Context, client: &Client) -> Result<(), Fa
     let mut said = String::new();
     loop {
         context.seams.clock.sleep(POLL_PERIOD).await;
-        let machines = match client.shared_settings().await.map_err(Failure::from) {
+        let machines = match client.machines().shared_settings().await.map_err(Failure::from) {
             // The supernodes may be restarting.
             Err(failure) if failure.retryable => continue,
             reply => reply?.machines,
@@ -277,7 +277,8 @@ fn describe(key: &str, shared: &Values, machines: &[MachineSettings]) -> Row {
 
 async fn get(context: &Context, section: Option<String>) -> Result<(), Failure> {
     let console = &context.console;
-    let GetSettingsReply { settings, machines } = context.connection(None).await?.client.shared_settings().await?;
+    let GetSettingsReply { settings, machines } =
+        context.connection(None).await?.client.machines().shared_settings().await?;
     let local = machines.iter().flat_map(|machine| &machine.local);
     let mut keys = BTreeSet::from_iter(settings.iter().chain(local).map(|setting| setting.key.clone()));
     if let Some(section) = &section {

@@ -115,7 +115,7 @@ impl<'a> MachineDisk<'a> {
             return Err(Failure::of(ErrorCode::Config, "this is the only disk of the machine")
                 .hint(format!("add another one first, or run `dbfs node drain --host {}`", record.name)));
         }
-        let report = client.report().await?;
+        let report = client.monitoring().report().await?;
         // In another installation, the members would seem to have left already.
         if self.context.target(None)?.ca_pem.lines().nth(1).is_none_or(|line| !record.ca_pem.contains(line)) {
             return Err(Failure::usage("you are logged in to another installation").hint("choose one with --profile"));
@@ -124,7 +124,7 @@ impl<'a> MachineDisk<'a> {
             let Some(group) = Group::of(&report, record, process) else { continue };
             let Some(node) = group.find(&process.name) else { continue };
             if node.state == NodeState::Live {
-                client.order_node(group.name, node.member.node, NodeOrder::Drain(None), true).await?;
+                client.clusters().order_node(group.name, node.member.node, NodeOrder::Drain(None), true).await?;
             }
         }
         Ok(())
@@ -138,7 +138,7 @@ impl<'a> MachineDisk<'a> {
             roles::add_missing(record, self.data.path());
             Ok(())
         })?;
-        let status = client.status().await?;
+        let status = client.monitoring().status().await?;
         let Some(group) = Group::of(&status, &record, process) else {
             return Ok(Some("its cluster has not reported yet".to_owned()));
         };
@@ -146,7 +146,7 @@ impl<'a> MachineDisk<'a> {
         for other in record.of_role(process.role) {
             match group.find(&other.name) {
                 Some(it) if other.is_arbiter() && matches!(it.state, NodeState::Draining | NodeState::Drained) => {
-                    client.order_node(group.name, it.member.node, NodeOrder::Undrain(None), false).await?;
+                    client.clusters().order_node(group.name, it.member.node, NodeOrder::Undrain(None), false).await?;
                 }
                 Some(it) if it.state != NodeState::Joining => continue,
                 _ => {}

@@ -106,29 +106,30 @@ pub(super) async fn complete(
     request: &JoinRequest,
 ) -> Result<(), Failure> {
     let admin = &settings.base.supernode.admin;
-    if client.whoami().await.is_err() {
+    if client.users().whoami().await.is_err() {
         let file = &admin.password_file;
         let password = Secret::read_file(file).map_err(|error| Failure::local("cannot read", file, &error))?;
         client.login(&admin.user, &password.text).await?;
     }
-    let report = client.report().await?;
+    let report = client.monitoring().report().await?;
     if report.clusters.iter().all(|cluster| cluster.leader.is_none()) {
         return Err(Failure::of(ErrorCode::Start, format!("the cluster {} has no leader yet", record.cluster)));
     }
     let file = data.home.ca().join("ca.key");
     let keys = text_file::read(&file)?;
-    client.set_authority(&record.ca_pem, &keys).await?;
+    client.machines().set_authority(&record.ca_pem, &keys).await?;
     // The supernodes would refuse a second join, because the machine is running.
     if report.machines.iter().all(|machine| machine.name != record.name) {
-        let invitation = client.invite(OWN_INVITATION_LIFETIME, &record.roles, &record.cluster).await?;
-        client.join_machine(&invitation.token, request).await?;
+        let invitation = client.machines().invite(OWN_INVITATION_LIFETIME, &record.roles, &record.cluster).await?;
+        client.machines().join(&invitation.token, request).await?;
     }
     for bucket in FirstStart::read(data).buckets {
-        if client.find_bucket(&bucket).await?.is_some() {
+        if client.buckets().find(&bucket).await?.is_some() {
             continue;
         }
         match client
-            .configure_bucket(&bucket, &BucketConfig::default(), ConfigureMode::Create)
+            .buckets()
+            .configure(&bucket, &BucketConfig::default(), ConfigureMode::Create)
             .await
             .map_err(Failure::from)
         {

@@ -121,7 +121,7 @@ pub(super) async fn check_not_running(context: &Context, report: &CheckIn, store
     let Ok(client) = context.connect(&target, None).await else { return Ok(()) };
     let began = context.seams.clock.now();
     loop {
-        match client.check_in(report, None).await {
+        match client.machines().check_in(report, None).await {
             Err(error) if error.error_code() == ErrorCode::MachineRunning => {
                 wait_for_stop(context, began, error).await?
             }
@@ -185,7 +185,7 @@ impl Inviter {
         let mut attempts = 1;
         let began = context.seams.clock.now();
         loop {
-            let membership = match self.client.join_machine(&self.token, &request).await {
+            let membership = match self.client.machines().join(&self.token, &request).await {
                 Ok(membership) => membership,
                 Err(error) => {
                     wait_for_stop(context, began, error).await?;
@@ -216,13 +216,13 @@ impl Inviter {
         for node in record.of_role(ServerRole::Chunkserver) {
             ports.extend([record.ports.node_control(node.slot), record.ports.node_data(node.slot)]);
         }
-        self.client.join_machine(&self.token, &JoinRequest { check_only: true, ports, ..request }).await?;
+        self.client.machines().join(&self.token, &JoinRequest { check_only: true, ports, ..request }).await?;
         Ok(())
     }
 
     /// Uses the token.
     pub(super) async fn join(&self, record: &mut Record, request: JoinRequest) -> Result<(), Failure> {
-        let membership = self.client.join_machine(&self.token, &request).await?;
+        let membership = self.client.machines().join(&self.token, &request).await?;
         self.adopt(record, &membership);
         Ok(())
     }

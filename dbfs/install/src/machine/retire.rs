@@ -81,7 +81,7 @@ impl<'a> Group<'a> {
             _ if node.needed_because.is_empty() => return Ok(Some("it is neither drained nor dead yet".to_owned())),
             _ => return Ok(Some(node.needed_because.clone())),
         };
-        client.order_node(self.name, node.member.node, order, false).await?;
+        client.clusters().order_node(self.name, node.member.node, order, false).await?;
         Ok((order == NodeOrder::Drain(None) || node.member.voter).then(|| "others are taking over".to_owned()))
     }
 

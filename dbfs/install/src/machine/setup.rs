@@ -317,7 +317,7 @@ async fn join_again(
     let request = join::request(record, &machine.settings, &machine.key);
     let report = join::bare_report(record, &machine.settings, &machine.key);
     let is_unknown = |error: client::Error| error.error_code() == ErrorCode::MachineUnknown;
-    if has_key && !inviter.client.check_in(&report, None).await.is_err_and(is_unknown) {
+    if has_key && !inviter.client.machines().check_in(&report, None).await.is_err_and(is_unknown) {
         return Ok(());
     }
     let mut expected = record.clone();

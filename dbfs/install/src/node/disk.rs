@@ -216,7 +216,7 @@ impl<'a> DiskChange<'a> {
                 None => !self.is_configured && !node.disks.is_empty(),
             };
         self.wait_for("report the disk, or you are not an administrator", || async {
-            let clusters = connection.client.status().await?.clusters.into_iter();
+            let clusters = connection.client.monitoring().status().await?.clusters.into_iter();
             let nodes = clusters.filter(|cluster| cluster.name == own.cluster).flat_map(|cluster| cluster.nodes);
             let newest = nodes.filter(is_own).max_by_key(|node| node.member.node);
             Ok(newest.filter(|node| node.state != NodeState::Dead && is_current(node)))

@@ -68,7 +68,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let directory = absolute(&args.directory)?;
     let file = directory.join("config.yaml");
     check_absent(&file)?;
-    let report = context.connection(None).await?.client.report().await?;
+    let report = context.connection(None).await?.client.monitoring().report().await?;
     let (mut config, role, command, heading) = if args.cluster == SUPERNODES {
         let config = configure_supernode(&args, &directory, &report)?;
         (config, Role::Supernode, "supernode", format!("Supernode {}.", args.name))

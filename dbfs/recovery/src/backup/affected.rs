@@ -23,7 +23,7 @@ impl Affected {
     /// Asks the clusters about the content of every name.
     pub(super) async fn find(client: &Client) -> Result<Self, Failure> {
         let mut found = Self::default();
-        let mut listing = client.references(Selection::UnreadableNow);
+        let mut listing = client.losses().references(Selection::UnreadableNow);
         let mut offline = 0;
         while let Some(page) = listing.next_page().await? {
             for reference in page {

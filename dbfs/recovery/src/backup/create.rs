@@ -35,14 +35,14 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let Args { directory, key_file, unencrypted, dry_run } = args;
     let (console, seams) = (&context.console, &context.seams);
     let client = &context.connection(None).await?.client;
-    let ListBackupsReply { clusters, encrypted, .. } = client.list_backups(ListBackupsRequest {}).await?;
+    let ListBackupsReply { clusters, encrypted, .. } = client.backups().list(ListBackupsRequest {}).await?;
     let keys = if unencrypted { None } else { keys::load(context, key_file.as_deref()).await? };
     if encrypted && keys.is_none() && !unencrypted {
         return Err(Failure::of(ErrorCode::MasterKey, "the installation is encrypted, but the backup would not be")
             .hint("pass the master key with --key-file, or use --unencrypted"));
     }
     let groups = [vec![proto::SUPERNODES.to_owned()], clusters.clone()].concat();
-    let stores = client.stores_to_back_up().await?;
+    let stores = client.backups().stores_to_back_up().await?;
     if dry_run {
         let (path, stores) =
             (directory.display().to_string(), Vec::from_iter(stores.into_iter().map(|(name, _)| name)));
@@ -54,10 +54,12 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             .message(&format!("Restoring this backup needs master key {}. Keep a copy of that key.", keys.current()));
     }
     let writer = Writer::open(&directory, keys, seams.clock.clone(), seams.random.clone()).await.map_err(to_failure)?;
-    let backup =
-        writer.write(clusters, stores, false, |request| client.read_snapshot(request)).await.map_err(write_failure)?;
+    let backup = writer
+        .write(clusters, stores, false, |request| client.backups().read_snapshot(request))
+        .await
+        .map_err(write_failure)?;
     let record = backup.record(&host());
-    if let Err(error) = client.record_backup(RecordBackupRequest { backup: Some(record.clone()) }).await {
+    if let Err(error) = client.backups().record(RecordBackupRequest { backup: Some(record.clone()) }).await {
         console.warn(&format!("the backup is written, but the supernodes have not recorded it: {error}"));
     }
     let stores = Vec::from_iter(backup.manifest.stores.into_iter().map(|store| store.name));

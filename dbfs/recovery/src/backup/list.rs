@@ -35,7 +35,7 @@ pub(super) async fn run(context: &Context, directory: Option<PathBuf>) -> Result
             (all, key.filter(|_| !is_covered))
         }
         None => {
-            let history = context.connection(None).await?.client.list_backups(ListBackupsRequest {}).await?;
+            let history = context.connection(None).await?.client.backups().list(ListBackupsRequest {}).await?;
             let all = history.backups.into_iter().map(|record| ListedBackup { record, manifest: None, damage: None });
             (all.collect(), history.key_without_backup)
         }

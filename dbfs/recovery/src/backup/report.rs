@@ -126,7 +126,7 @@ pub(super) async fn confirm(context: &Context, args: ConfirmArgs) -> Result<(), 
     let ConfirmArgs { discard, force, dry_run } = args;
     let (console, client) = (&context.console, &context.connection(None).await?.client);
     let findings = examine(context, client).await?;
-    cli::commands::tier::note_read_only(console, &client.list_tiers().await.unwrap_or_default());
+    cli::commands::tier::note_read_only(console, &client.tiers().list().await.unwrap_or_default());
     findings.preview(console, discard);
     match findings.obstacle.clone() {
         Some(obstacle) if force || discard => console.warn(&obstacle.message),
@@ -170,7 +170,7 @@ async fn apply(console: &Console, client: &Client, args: ConfirmArgs) -> Result<
     }
     reconcile(client, ReconcileRequest { apply: true, discard, ..Default::default() }, &mut tally).await?;
     loop {
-        let page = client.confirm_recovery(ConfirmRecoveryRequest { paged: true }).await?;
+        let page = client.backups().confirm_recovery(ConfirmRecoveryRequest { paged: true }).await?;
         for file in page.adopted {
             if !console.is_json() {
                 let note = if file.superseded { " (as an earlier version)" } else { "" };
@@ -203,7 +203,7 @@ async fn examine(context: &Context, client: &Client) -> Result<Findings, Failure
         recoverable,
         unrecoverable,
         absent_disks: tally.absent.into_iter().collect(),
-        divergences: client.report().await?.divergences,
+        divergences: client.monitoring().report().await?.divergences,
         timers: Timers::find(client).await?,
         obstacle,
     })
@@ -211,10 +211,10 @@ async fn examine(context: &Context, client: &Client) -> Result<Findings, Failure
 
 /// Sends `first` and the following pages for every cluster.
 async fn reconcile(client: &Client, first: ReconcileRequest, tally: &mut Tally) -> Result<(), Failure> {
-    for cluster in client.list_backups(ListBackupsRequest {}).await?.clusters {
+    for cluster in client.backups().list(ListBackupsRequest {}).await?.clusters {
         let mut next = Some(ReconcileRequest { cluster, ..first.clone() });
         while let Some(request) = next {
-            let mut page = client.reconcile(request).await?;
+            let mut page = client.backups().reconcile(request).await?;
             next = page.next.take();
             tally.add(page);
         }

@@ -73,7 +73,7 @@ pub(super) async fn run(context: &Context, request: &Request<'_>) -> Result<(), 
         tokio::task::spawn_blocking(verify).await.map_err(client::Error::of_task)?;
     let files = files?;
     let client = context.connection(None).await?.client;
-    let info = client.store_info(into).await.map_err(|error| match error.error_code() {
+    let info = client.stores().info(into).await.map_err(|error| match error.error_code() {
         ErrorCode::KvStoreNotFound => Failure::from(error).hint(format!(
             "undo a drop with `dbfs kv restore {into}`, or create it first, for example with `dbfs kv create {into} \
              --shards {shards}`"
@@ -158,7 +158,7 @@ async fn open_target(
             context.confirm(format!("Replace {} of store {into}?", count(lost.len() as u64, "lost shard"))).await?;
         }
         context.console.message(&format!("If the restore is interrupted, complete it with `{repeat}`."));
-        client.reset_lost_shards(into, &lost).await?;
+        client.stores().reset_lost_shards(into, &lost).await?;
     }
     Ok(Some(client.open_store(into).await?))
 }

@@ -17,7 +17,7 @@ pub(super) struct StoreFindings {
 /// Finds the stores that need an administrator, and prints the remedy for each.
 pub(super) async fn examine(context: &Context, client: &Client) -> Result<StoreFindings, Failure> {
     let (console, mut findings) = (&context.console, StoreFindings::default());
-    for store in client.stores().await? {
+    for store in client.stores().list().await? {
         let (name, keys) = (&store.name, count(store.keys, "key"));
         let text = match store.state {
             StoreState::Lost => {
@@ -38,7 +38,7 @@ pub(super) async fn examine(context: &Context, client: &Client) -> Result<StoreF
         };
         console.warn(&console.name(&text));
     }
-    for name in client.dropped_stores().await?.into_iter().map(|dropped| dropped.store.name) {
+    for name in client.stores().list_dropped().await?.into_iter().map(|dropped| dropped.store.name) {
         let text =
             format!("store {name} is dropped: if it was restored after the backup, run `dbfs kv restore {name}` again");
         console.warn(&console.name(&text));

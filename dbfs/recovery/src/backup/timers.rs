@@ -24,12 +24,12 @@ pub(super) struct Timers {
 
 impl Timers {
     pub(super) async fn find(client: &Client) -> Result<Self, Failure> {
-        let state = client.list_backups(ListBackupsRequest {}).await?;
+        let state = client.backups().list(ListBackupsRequest {}).await?;
         if !state.rolled_back {
             return Ok(Self::default());
         }
         let mut overdue_trash = Vec::new();
-        let mut pages = client.trash_entries(&RemotePath::root());
+        let mut pages = client.trash().entries(&RemotePath::root());
         while let Some(page) = pages.next_page().await? {
             overdue_trash.extend(page.iter().filter(|entry| entry.overdue).map(|entry| entry.path.to_string()));
         }

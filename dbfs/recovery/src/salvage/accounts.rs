@@ -37,7 +37,8 @@ pub(super) struct Accounts<'a> {
 
 impl<'a> Accounts<'a> {
     pub(super) fn read(names: &'a Names, target: &'a Installation, report: &'a Report) -> Result<Self, Failure> {
-        let (users, buckets) = (target.wait(target.client.list_users())?, target.wait(target.client.list_buckets())?);
+        let (users, buckets) =
+            (target.wait(target.client.users().list())?, target.wait(target.client.buckets().list())?);
         Ok(Self { names, target, report, users, buckets, stores: names.stores() })
     }
 
@@ -74,11 +75,11 @@ impl<'a> Accounts<'a> {
             } else {
                 self.apply_change(
                     &subject,
-                    client.import_user(name, password_hash, if *admin { Role::Admin } else { Role::User }),
+                    client.users().import(name, password_hash, if *admin { Role::Admin } else { Role::User }),
                 )?;
             }
             if !enabled && *name != self.target.user {
-                self.apply_change(&subject, client.set_user_enabled(name, false))?;
+                self.apply_change(&subject, client.users().set_enabled(name, false))?;
             }
         }
         // A single sign-on may have taken a name meanwhile.
@@ -88,7 +89,7 @@ impl<'a> Accounts<'a> {
             let came_with_user = self.user(name).is_none() && users.iter().any(|user| user.name == *name);
             if existing.is_none() && !came_with_user {
                 let config = BucketConfig { owner: Some(owner.clone()), ..BucketConfig::default() };
-                self.apply_change(&subject, client.configure_bucket(name, &config, ConfigureMode::Create))?;
+                self.apply_change(&subject, client.buckets().configure(name, &config, ConfigureMode::Create))?;
             } else if existing.map_or(name, |found| &found.owner) != owner {
                 self.update_bucket(name, |change| change.owner = Some(owner.clone()))?;
             }
@@ -187,7 +188,10 @@ impl<'a> Accounts<'a> {
             format!("SELECT name, quota_bytes FROM users WHERE quota_bytes >= ({marker} IS NOT NULL) ORDER BY user_id");
         for (name, quota) in self.rows::<(String, u64)>("users", &query)? {
             if self.user(&name).is_none_or(|user| user.quota.is_none()) {
-                self.apply_change(&format!("user {name}"), client.set_quota(&name, Some(ByteCount::new(quota))))?;
+                self.apply_change(
+                    &format!("user {name}"),
+                    client.users().set_quota(&name, Some(ByteCount::new(quota))),
+                )?;
             }
         }
         let query = "SELECT name, quota_bytes, audit_reads FROM bucket_details JOIN buckets USING (bucket_id)
@@ -257,7 +261,7 @@ impl<'a> Accounts<'a> {
     fn create_groups_and_grants(&self) -> Result<(), Failure> {
         let client = &self.target.client;
         for group in self.rows::<String>("user_groups", "SELECT name FROM user_groups ORDER BY group_id")? {
-            self.apply_change(&format!("group {group}"), client.create_group(&group))?;
+            self.apply_change(&format!("group {group}"), client.groups().create(&group))?;
         }
         // The next single sign-on restores the provider's memberships. If they were added here, they would never end.
         let claimed = "WHERE (user_id, group_id) NOT IN (SELECT user_id, group_id FROM claimed_members)";
@@ -267,7 +271,7 @@ impl<'a> Accounts<'a> {
             {filter} ORDER BY user_id"
         );
         for (group, user) in self.rows::<(String, String)>("group_members", &query)? {
-            self.apply_change(&format!("group {group}"), client.change_members(&group, &[user], &[]))?;
+            self.apply_change(&format!("group {group}"), client.groups().change_members(&group, &[user], &[]))?;
         }
         // A grant to everyone may have been suspended, so restoring it could publish private files.
         let public_paths = |table: &str| {
@@ -291,7 +295,10 @@ impl<'a> Accounts<'a> {
                     continue;
                 }
                 let subject = format!("grant on {path}");
-                self.apply_change(&subject, client.change_grant(&path.parse()?, &grantee(name), rights, Rights::NONE))?;
+                self.apply_change(
+                    &subject,
+                    client.grants().change(&path.parse()?, &grantee(name), rights, Rights::NONE),
+                )?;
             }
         }
         Ok(())
@@ -315,7 +322,7 @@ impl<'a> Accounts<'a> {
                 }
                 let grantee = grantee(name);
                 let change =
-                    self.target.client.change_grant_of_kind(GrantKind::Share, &path, &grantee, rights, Rights::NONE);
+                    self.target.client.grants().change_of_kind(GrantKind::Share, &path, &grantee, rights, Rights::NONE);
                 self.apply_change(&subject, change)?;
             }
         }
@@ -358,7 +365,7 @@ impl<'a> Accounts<'a> {
         }
         let mut change = BucketConfig::default();
         fill(&mut change);
-        self.apply_change(&format!("bucket {name}"), self.target.client.update_bucket(name, change))
+        self.apply_change(&format!("bucket {name}"), self.target.client.buckets().update(name, change))
     }
 
     /// Sends a request unless this is a dry run, and reports a refusal.

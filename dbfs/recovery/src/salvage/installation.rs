@@ -87,7 +87,7 @@ pub(super) struct Installation {
 impl Installation {
     pub(super) async fn connect(context: &Context, profile: Option<&str>) -> Result<Self, Failure> {
         let client = context.connection(profile).await?.client;
-        let user = client.whoami().await?;
+        let user = client.users().whoami().await?;
         if user.role != Role::Admin {
             return Err(Failure::of(ErrorCode::Denied, "only an administrator can salvage into an installation")
                 .hint("log in as an administrator, or salvage to a local directory"));
@@ -199,7 +199,7 @@ impl Installation {
         {
             return self.wait(self.client.make_directory(path, metadata)).map(drop);
         }
-        self.wait(self.client.ensure_directory(path, metadata)).map(drop)
+        self.wait(self.client.files().ensure_directory(path, metadata)).map(drop)
     }
 
     /// 0 if nothing is at `path`.

@@ -29,8 +29,8 @@ raft_server::row! {
 /// The source's `users` that differ from the target's user of their name. The administrator who runs the salvage
 /// stands for an administrator of that name, because both can read everything.
 pub(super) fn of_users(users: &[UserRow], target: &Installation) -> Result<Vec<String>, Failure> {
-    let taken = BTreeSet::from_iter(target.wait(target.client.list_users())?.into_iter().map(|user| user.name));
-    let known = target.wait(target.client.sso_identities())?;
+    let taken = BTreeSet::from_iter(target.wait(target.client.users().list())?.into_iter().map(|user| user.name));
+    let known = target.wait(target.client.sso().identities())?;
     let is_same = |user: &UserRow| {
         known.has_credential(&user.name, &user.password_hash) || (user.admin && user.name == target.user)
     };
@@ -56,12 +56,12 @@ pub(super) fn of_groups(names: &Names, target: &Installation) -> Result<Vec<Stri
         grants.extend(names.readable_rows::<(String, String, Rights)>(&query, ()).0);
     }
     let mut different = BTreeSet::new();
-    for group in target.wait(target.client.list_groups(None).all())? {
+    for group in target.wait(target.client.groups().list(None).all())? {
         if group.members.into_iter().any(|member| !members.contains(&(group.name.clone(), member))) {
             different.insert(group.name);
         }
     }
-    for grant in target.wait(target.client.list_grants(&RemotePath::root()).all())? {
+    for grant in target.wait(target.client.grants().list(&RemotePath::root()).all())? {
         let Grantee::Group(group) = grant.grantee else { continue };
         let covers = |(name, path, rights): &(String, String, Rights)| {
             *name == group && path == grant.path.as_str() && rights.contains(grant.rights)
@@ -102,7 +102,7 @@ pub(super) fn has_own_entries(
         return Ok(true);
     }
     // Empty files and directories use no space.
-    let mut pages = target.client.list_with_markers(&RemotePath::root().join(name)?, ListOptions::default());
+    let mut pages = target.client.files().list_with_markers(&RemotePath::root().join(name)?, ListOptions::default());
     Ok(target.wait(pages.next_page())?.is_some_and(|entries| !entries.is_empty()))
 }
 

@@ -35,7 +35,7 @@ struct Listing(BTreeMap<(String, Option<u64>), Vec<TrashItem>>);
 impl Listing {
     fn read(target: &Installation) -> Result<Self, Failure> {
         let mut items = BTreeMap::<_, Vec<_>>::new();
-        let entries = target.wait(target.client.trash_entries(&RemotePath::root()).all())?;
+        let entries = target.wait(target.client.trash().entries(&RemotePath::root()).all())?;
         for item in entries.into_iter().filter(|entry| !entry.lost) {
             items.entry((item.path.to_string(), item.size.map(ByteCount::get))).or_default().push(item);
         }
@@ -82,7 +82,7 @@ impl Listing {
 fn is_intact(target: &Installation, directory: &TrashItem) -> Result<bool, Failure> {
     let mut pending = vec![directory.clone()];
     while let Some(directory) = pending.pop() {
-        let Some(children) = target.find(target.client.trash_children(&directory).all())? else { return Ok(false) };
+        let Some(children) = target.find(target.client.trash().children(&directory).all())? else { return Ok(false) };
         if children.iter().any(|child| child.lost) {
             return Ok(false);
         }

@@ -59,7 +59,7 @@ impl Versioning {
         let (mut all, is_complete) = names.readable_rows::<String>("SELECT name FROM buckets ORDER BY bucket_id", ());
         if !is_complete {
             // The files of an unreadable bucket are copied too, and must respect the settings of the target.
-            all.extend(target.wait(target.client.list_buckets())?.into_iter().map(|it| it.name));
+            all.extend(target.wait(target.client.buckets().list())?.into_iter().map(|it| it.name));
         }
         for name in BTreeSet::from_iter(all) {
             if stores.contains(&name) {

@@ -203,7 +203,7 @@ pub(in crate::s3) async fn store(
     };
     let mut options = upload::options(caller, body.length, condition, metadata)?;
     options.purpose = Some(purpose);
-    let mut upload = caller.open_chunked_upload(&path, options).await.map_err(upload_error)?;
+    let mut upload = caller.uploads().open_chunked(&path, options).await.map_err(upload_error)?;
     let guard = AbortGuard::new(caller, upload.id());
     call.early_headers.set_version(upload.id().version());
     let ((), digests) = verdict.finish(upload::append(caller, &mut upload, body).await)?;

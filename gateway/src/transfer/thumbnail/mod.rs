@@ -66,7 +66,7 @@ async fn get_thumbnail(
         None => caller.stat(&path).await?.version().ok_or(Refusal::NotAnImage)?,
     };
     // Unlike `stat`, this needs the right `read`.
-    let entry = caller.stat_version(&path, version).await?;
+    let entry = caller.files().stat_version(&path, version).await?;
     let validators = Validators::from_entry(&entry, None).ok_or(Refusal::NotAnImage)?;
     let mut headers = HeaderMap::new();
     headers.typed_insert(validators.tag.clone());

@@ -154,9 +154,9 @@ async fn connect(installation: &Installation, options: &Options, shutdown: &Shut
 }
 
 async fn store(name: &str, installation: &Installation, client: Client) -> anyhow::Result<Store> {
-    let clusters = client.status().await?.clusters;
+    let clusters = client.monitoring().status().await?.clusters;
     let copies = clusters.iter().map(|cluster| cluster.durability.copies).min().unwrap_or(0);
-    let root = RemotePath::root().join(&client.whoami().await?.name)?;
+    let root = RemotePath::root().join(&client.users().whoami().await?.name)?;
     let mut store = Store::installation(client, root);
     name.clone_into(&mut store.name);
     store.durable = format!("{copies} copies fsynced on different nodes, TLS and checksums");

@@ -36,24 +36,25 @@ pub(super) struct CurrentState {
 
 impl CurrentState {
     pub(super) async fn read(client: &Client, desired: &DesiredState, file: &str) -> Result<Self, Failure> {
-        let users = client.list_users().await?;
-        let buckets = client.list_buckets().await?;
+        let users = client.users().list().await?;
+        let buckets = client.buckets().list().await?;
         let mut current = Self {
             users: users.into_iter().map(|user| (user.name.clone(), user)).collect(),
             buckets: buckets.into_iter().map(|details| (details.name.clone(), details)).collect(),
             ..Self::default()
         };
         if desired.uses_shared_access() {
-            let groups = client.list_groups(None).all().await?;
+            let groups = client.groups().list(None).all().await?;
             current.groups = groups.into_iter().map(|group| (group.name, BTreeSet::from_iter(group.members))).collect();
         }
         for user in current.users.keys().filter(|user| desired.keys.iter().any(|key| key.user == **user)) {
-            current
-                .keys
-                .extend(client.list_keys(Some(user)).await?.into_iter().map(|key| (key.id.to_ascii_lowercase(), key)));
+            current.keys.extend(
+                client.keys().list(Some(user)).await?.into_iter().map(|key| (key.id.to_ascii_lowercase(), key)),
+            );
         }
         if desired.buckets.iter().any(|bucket| bucket.config().clusters.is_some()) {
-            let (replication, clusters) = (client.replication_status().await?, client.status().await?.clusters);
+            let (replication, clusters) =
+                (client.replication().status().await?, client.monitoring().status().await?.clusters);
             current.clusters = clusters.iter().filter(|cluster| !replication.is_draining(&cluster.name)).count();
         }
         let (mut listed, mut checked) = (BTreeSet::new(), BTreeSet::new());
@@ -63,7 +64,7 @@ impl CurrentState {
             let Some(bucket) = path.bucket().filter(|bucket| current.buckets.contains_key(*bucket)) else { continue };
             if listed.insert(bucket.to_owned()) {
                 // A bucket's public ACL may be listed separately from another grant to everyone.
-                for grant in client.list_grants(&RemotePath::root().join(bucket)?).all().await? {
+                for grant in client.grants().list(&RemotePath::root().join(bucket)?).all().await? {
                     let kind = if grant.share { &mut current.shares } else { &mut current.grants };
                     let rights = kind.entry((grant.path, grant.grantee)).or_default();
                     *rights = rights.union(grant.rights);

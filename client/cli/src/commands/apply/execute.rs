@@ -32,38 +32,33 @@ pub(super) async fn execute(
         }
         Kind::Bucket { config, comes_with_user } => {
             if is_new && !comes_with_user {
-                client.configure_bucket(name, config, ConfigureMode::Create).await?;
+                client.buckets().configure(name, config, ConfigureMode::Create).await?;
             } else if !config.is_empty() {
-                client.configure_bucket(name, config, ConfigureMode::Change).await?;
+                client.buckets().configure(name, config, ConfigureMode::Change).await?;
             }
         }
         Kind::Group => {
             if is_new {
-                client.create_group(name).await?;
+                client.groups().create(name).await?;
             }
             if let [Change::Members { from, to }] = step.changes.as_slice() {
-                client.change_members(name, &Vec::from_iter(to - from), &Vec::from_iter(from - to)).await?;
+                client.groups().change_members(name, &Vec::from_iter(to - from), &Vec::from_iter(from - to)).await?;
             }
         }
         Kind::Grant(grantee) => {
             if let [Change::Rights { from, to }] = *step.changes.as_slice() {
                 client
-                    .change_grant_of_kind(
-                        GrantKind::Path,
-                        &name.parse()?,
-                        grantee,
-                        to.without(from),
-                        Rights::ALL.without(to),
-                    )
+                    .grants()
+                    .change_of_kind(GrantKind::Path, &name.parse()?, grantee, to.without(from), Rights::ALL.without(to))
                     .await?;
             }
         }
         Kind::Key { user, key } => {
             if step.action == Action::Change {
-                client.revoke_key(name).await?;
+                client.keys().revoke(name).await?;
             }
             if let Some(credentials) = credentials.filter(|_| step.action != Action::Unchanged) {
-                client.create_key(key.to_new_key(user, credentials.clone())).await?;
+                client.keys().create(key.to_new_key(user, credentials.clone())).await?;
             }
         }
     }
@@ -83,16 +78,16 @@ async fn apply_user(client: &Client, step: &Step, password: Option<String>) -> R
     }
     if let Some(password) = password {
         let (role, quota) = (role.take().unwrap_or(Role::User), quota.take().flatten());
-        client.create_user(NewUser { name: name.clone(), password, role, quota }).await?;
+        client.users().add(NewUser { name: name.clone(), password, role, quota }).await?;
     }
     if let Some(role) = role {
-        client.set_role(name, role).await?;
+        client.users().set_role(name, role).await?;
     }
     if let Some(quota) = quota {
-        client.set_quota(name, quota).await?;
+        client.users().set_quota(name, quota).await?;
     }
     if let Some(enabled) = enabled {
-        client.set_user_enabled(name, enabled).await?;
+        client.users().set_enabled(name, enabled).await?;
     }
     Ok(())
 }

@@ -114,7 +114,7 @@ async fn has_secret(admin: &Client, known: &AccessKey, credentials: &KeyCredenti
     if settings.lifetime == Some(Duration::ZERO) {
         return Ok(false);
     }
-    match admin.create_key(settings.to_new_key(&known.user, credentials.clone())).await {
+    match admin.keys().create(settings.to_new_key(&known.user, credentials.clone())).await {
         Err(error) if error.error_code() == ErrorCode::Exists => Ok(false),
         created => Ok(created.map(|_| true)?),
     }

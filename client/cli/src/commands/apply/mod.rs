@@ -134,7 +134,7 @@ async fn check_buckets(client: &Client, desired: &DesiredState, file: &str, step
             continue;
         }
         let mode = if action == Action::Create { ConfigureMode::Create } else { ConfigureMode::Change };
-        let Err(error) = client.check_bucket_config(&bucket.name.value, &config, mode).await else { continue };
+        let Err(error) = client.buckets().check_config(&bucket.name.value, &config, mode).await else { continue };
         let failure = Failure::from(error);
         if failure.retryable || failure.code == ErrorCode::FeatureLevel || failure.code == ErrorCode::Denied {
             return Err(failure);

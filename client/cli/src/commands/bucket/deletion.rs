@@ -78,12 +78,12 @@ pub(super) async fn run(context: &Context, connection: &Connection, args: Args) 
     let (mut began, mut may_purge, mut with_uploads) = (clock.now(), args.force, false);
     loop {
         let deleted =
-            if with_uploads { client.objects().delete_bucket(name).await } else { client.delete_bucket(name).await };
+            if with_uploads { client.objects().delete_bucket(name).await } else { client.buckets().delete(name).await };
         let Err(error) = deleted else { break };
         match error.error_code() {
             ErrorCode::NotEmpty if may_purge => {
                 let snapshots = deletable_snapshots(client, name).await?;
-                let history = client.find_history_settings(name).await?;
+                let history = client.versions().find_history_settings(name).await?;
                 // The snapshots go last, so that they still have the files if the purge fails.
                 purge(client, &bucket()?, history.unwrap_or_default(), clock.wall()).await?;
                 if let Some(text) = describe(&snapshots) {
@@ -109,7 +109,7 @@ pub(super) async fn run(context: &Context, connection: &Connection, args: Args) 
 
 /// Lists the snapshots of `bucket`. Fails if one of them cannot be deleted now.
 async fn deletable_snapshots(client: &Client, bucket: &str) -> Result<SnapshotList, Failure> {
-    let list = client.snapshots(bucket).await?;
+    let list = client.snapshots().list(bucket).await?;
     list.snapshots.iter().try_for_each(|it| snapshot::list::check_unlocked(bucket, it))?;
     if let Some(restore) = list.restore.as_ref().filter(|restore| !restore.finished) {
         let message = format!("the restore of {} is still in progress", restore.from);
@@ -129,10 +129,10 @@ fn describe(SnapshotList { snapshots, .. }: &SnapshotList) -> Option<String> {
 async fn delete_snapshots(client: &Client, bucket: &str, schedule: SnapshotSchedule) -> Result<(), Failure> {
     if schedule != SnapshotSchedule::default() {
         let config = BucketConfig { snapshots: Some(SnapshotSchedule::default()), ..BucketConfig::default() };
-        client.update_bucket(bucket, config).await?;
+        client.buckets().update(bucket, config).await?;
     }
-    for snapshot in client.snapshots(bucket).await?.snapshots {
-        client.delete_snapshot(bucket, &snapshot.name).await?;
+    for snapshot in client.snapshots().list(bucket).await?.snapshots {
+        client.snapshots().delete(bucket, &snapshot.name).await?;
     }
     Ok(())
 }
@@ -170,7 +170,7 @@ pub async fn purge(
         });
         deletions.buffer_unordered(at_once).try_collect::<()>().await?;
     }
-    client.empty_trash(bucket).await?;
+    client.trash().empty(bucket).await?;
     Ok(())
 }
 
@@ -180,7 +180,7 @@ async fn find_version(
     bucket: &RemotePath,
     matches: impl Fn(&FileVersion) -> bool,
 ) -> Result<Option<FileVersion>, client::Error> {
-    let mut pages = client.versions_below(bucket, None);
+    let mut pages = client.versions().list_below(bucket, None);
     while let Some(page) = pages.next_page().await? {
         if let Some(found) = page.into_iter().find(&matches) {
             return Ok(Some(found));
@@ -204,13 +204,13 @@ async fn check_unlocked(client: &Client, bucket: &RemotePath, now: WallTime) -> 
 
 /// Moves all versions in `bucket` to the trash, and removes its delete markers.
 async fn delete_all_versions(client: &Client, bucket: &RemotePath) -> Result<(), client::Error> {
-    let (mut pages, mut page) = (client.versions_below(bucket, None), Some(Vec::new()));
+    let (mut pages, mut page) = (client.versions().list_below(bucket, None), Some(Vec::new()));
     while let Some(mut versions) = page {
         // Fetch the next page before deleting, because its page token refers to a version on the current page.
         page = pages.next_page().await?;
         // Delete the oldest versions first, so that no earlier version becomes current during the deletion.
         versions.reverse();
-        client.delete_versions(&versions).await?;
+        client.versions().delete_all(&versions).await?;
     }
     Ok(())
 }

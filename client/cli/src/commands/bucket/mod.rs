@@ -77,7 +77,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 async fn list(context: &Context, client: &Client) -> Result<(), Failure> {
     let (console, root) = (&context.console, RemotePath::root());
     let mut public = PublicPaths::look_up(client, [&root]);
-    let buckets = client.list_buckets().await?;
+    let buckets = client.buckets().list().await?;
     public.wait(context).await;
     let mut rows = Vec::new();
     for details in &buckets {
@@ -102,13 +102,13 @@ async fn configure(
     let settings = list_settings(&config);
     let warnings = warnings_for(client, [(name.as_str(), config.clone())].into()).await;
     if args.dry_run {
-        client.check_bucket_config(name, &config, mode).await?;
+        client.buckets().check_config(name, &config, mode).await?;
         warnings.iter().for_each(|warning| console.warn(warning));
         let options: Vec<_> = settings.iter().map(|it| format!("{} {}", it.key.replace('_', "-"), it.text)).collect();
         let (verb, colon) = (if is_new { "create" } else { "change" }, if options.is_empty() { "" } else { ": " });
         return print_planned(console, name, &format!("{verb} bucket {name}{colon}{}", options.join(", ")));
     }
-    let bucket = client.configure_bucket(name, &config, mode).await?;
+    let bucket = client.buckets().configure(name, &config, mode).await?;
     if !console.is_json() {
         notes(&config, &bucket, is_new).for_each(|note| console.note(note));
     }

@@ -61,12 +61,12 @@ pub(super) async fn drop(context: &Context, args: DropArgs) -> Result<(), Failur
     let client = &connection.client;
     let console = &context.console;
     let name = &args.store;
-    let store = client.store_info(name).await;
+    let store = client.stores().info(name).await;
     let window = store.as_ref().ok().map(|store| store.undo_window).filter(|it| !it.is_zero() && !args.permanent);
     if args.dry_run || !context.options.yes {
         require_login(&connection)?;
         let store = store?;
-        let caller = client.whoami().await?;
+        let caller = client.users().whoami().await?;
         if caller.role != Role::Admin && caller.name != store.owner {
             let message = format!("only the owner of store '{name}' or an administrator can drop it");
             return Err(Failure::of(ErrorCode::Denied, message));
@@ -95,7 +95,9 @@ pub(super) async fn restore(context: &Context, args: RestoreArgs) -> Result<(), 
     let client = &connection.client;
     let found = find(&connection, &args.store, args.id).await?;
     let dropped = found.first().ok_or_else(|| not_found_error(&args.store))?;
-    if client.list_buckets().await?.iter().any(|bucket| bucket.name == *name) || client.store_info(name).await.is_ok() {
+    if client.buckets().list().await?.iter().any(|bucket| bucket.name == *name)
+        || client.stores().info(name).await.is_ok()
+    {
         let message = format!("the name '{name}' is already in use");
         return Err(Failure::of(ErrorCode::BucketExists, message).hint("choose another name with --as"));
     }
@@ -104,7 +106,7 @@ pub(super) async fn restore(context: &Context, args: RestoreArgs) -> Result<(), 
     if args.dry_run {
         return print_planned(console, name, &format!("restore {object}"));
     }
-    show::suggest_rebuild(console, &client.restore_store(dropped, name).await?);
+    show::suggest_rebuild(console, &client.stores().restore(dropped, name).await?);
     console.message(&format!(
         "A drop revokes the access keys that administrators have for the store: `dbfs key create --kv {name}` creates one."
     ));
@@ -125,14 +127,14 @@ pub(super) async fn purge(context: &Context, args: PurgeArgs) -> Result<(), Fail
         return print_planned(&context.console, name, &format!("delete {object}"));
     }
     context.confirm(format!("Delete {object}?")).await?;
-    connection.client.purge_store(dropped).await?;
+    connection.client.stores().purge(dropped).await?;
     context.console.answer(&json!({ "name": name, "changed": true }), || format!("store {name} purged"))
 }
 
 /// The matching dropped stores, latest first.
 async fn find(connection: &Connection, name: &str, id: Option<u64>) -> Result<Vec<DroppedStore>, Failure> {
     require_login(connection)?;
-    let mut stores = connection.client.dropped_stores().await?;
+    let mut stores = connection.client.stores().list_dropped().await?;
     stores.retain(|dropped| dropped.store.name == name && id.is_none_or(|id| id == dropped.id));
     Ok(stores)
 }

@@ -81,13 +81,13 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     match args.verb {
         Verb::Create(args) => stores::create(context, args).await,
         Verb::List { dropped: true } => {
-            show::list_dropped(&context.console, &context.connection(None).await?.client.dropped_stores().await?)
+            show::list_dropped(&context.console, &context.connection(None).await?.client.stores().list_dropped().await?)
         }
         Verb::List { dropped: false } => {
-            show::list(&context.console, &context.connection(None).await?.client.stores().await?)
+            show::list(&context.console, &context.connection(None).await?.client.stores().list().await?)
         }
         Verb::Info { store } => {
-            show::info(&context.console, &context.connection(None).await?.client.store_info(&store).await?)
+            show::info(&context.console, &context.connection(None).await?.client.stores().info(&store).await?)
         }
         Verb::Set(args) => stores::set(context, args).await,
         Verb::Drop(args) => dropped::drop(context, args).await,

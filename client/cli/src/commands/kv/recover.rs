@@ -50,7 +50,7 @@ pub(super) async fn rebuild(context: &Context, args: RebuildArgs) -> Result<(), 
     let console = &context.console;
     let name = &args.store;
     require_admin(&connection).await?;
-    let store = connection.client.store_info(name).await?;
+    let store = connection.client.stores().info(name).await?;
     let (shards, blocked): (Vec<u32>, Vec<u32>) =
         store.lost_shards().into_iter().partition(|shard| store.check_rebuild(&[*shard]).is_ok());
     if shards.is_empty() {
@@ -69,7 +69,7 @@ pub(super) async fn rebuild(context: &Context, args: RebuildArgs) -> Result<(), 
         print_planned(console, name, &format!("rebuild {object}"))?;
     } else {
         context.confirm(format!("Rebuild {object}?")).await?;
-        let rebuilt = connection.client.rebuild_lost_shards(name, &shards).await?;
+        let rebuilt = connection.client.stores().rebuild_lost_shards(name, &shards).await?;
         if rebuilt.shards.iter().any(|shard| !shard.lost && shard.replicas.len() <= store.replicas as usize / 2) {
             console.warn(&format!("the store refuses writes until cluster {} has more nodes", store.cluster));
         }
@@ -91,7 +91,7 @@ fn require_leaders(store: &StoreInfo) -> Result<(), Failure> {
 pub(super) async fn reset(context: &Context, args: ResetArgs) -> Result<(), Failure> {
     let (connection, console, name) = (context.connection(None).await?, &context.console, &args.store);
     require_admin(&connection).await?;
-    let store = connection.client.store_info(name).await?;
+    let store = connection.client.stores().info(name).await?;
     let lost = store.lost_shards();
     if lost.is_empty() {
         return console
@@ -104,7 +104,7 @@ pub(super) async fn reset(context: &Context, args: ResetArgs) -> Result<(), Fail
         return print_planned(console, name, &format!("empty {object}"));
     }
     context.confirm(format!("Empty {object}?")).await?;
-    connection.client.reset_lost_shards(name, &lost).await?;
+    connection.client.stores().reset_lost_shards(name, &lost).await?;
     console.answer(&json!({ "name": name, "changed": true }), || format!("emptied {object}"))
 }
 
@@ -114,7 +114,7 @@ pub(super) async fn adopt(context: &Context, args: AdoptArgs) -> Result<(), Fail
     let connection = context.connection(None).await?;
     require_admin(&connection).await?;
     let (unregistered, registered): (Vec<_>, Vec<_>) =
-        connection.client.stores().await?.into_iter().partition(|store| store.state == StoreState::Unregistered);
+        connection.client.stores().list().await?.into_iter().partition(|store| store.state == StoreState::Unregistered);
     let present = registered.iter().find(|store| store.name == *name);
     let Some(found) = unregistered.iter().find(|store| store.name == args.store) else {
         let absent =
@@ -122,7 +122,7 @@ pub(super) async fn adopt(context: &Context, args: AdoptArgs) -> Result<(), Fail
         present.ok_or_else(absent)?;
         return console.answer(&json!({ "name": name, "changed": false }), || format!("store {name} is registered"));
     };
-    let is_bucket = present.is_none() && connection.client.list_buckets().await?.iter().any(|it| it.name == *name);
+    let is_bucket = present.is_none() && connection.client.buckets().list().await?.iter().any(|it| it.name == *name);
     if is_bucket || present.is_some_and(|store| store.state != StoreState::Lost) {
         let message = format!("the name '{name}' is already in use");
         return Err(Failure::of(ErrorCode::BucketExists, message).hint("choose another name with --as"));
@@ -134,7 +134,7 @@ pub(super) async fn adopt(context: &Context, args: AdoptArgs) -> Result<(), Fail
     if present.is_some() {
         context.confirm(format!("Give the name, grants and access keys of the lost store {name} to this one?")).await?;
     }
-    connection.client.adopt_store(&args.store, name).await?;
+    connection.client.stores().adopt(&args.store, name).await?;
     if present.is_none() {
         console.message("You own the store. Create its grants and access keys again.");
     }

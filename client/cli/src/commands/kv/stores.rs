@@ -61,7 +61,7 @@ pub(super) async fn create(context: &Context, args: CreateArgs) -> Result<(), Fa
     let connection = context.connection(None).await?;
     let client = &connection.client;
     require_admin(&connection).await?;
-    let store = match client.store_info(name).await {
+    let store = match client.stores().info(name).await {
         Ok(existing) => {
             options.shards = args.shards.unwrap_or(existing.shards.len() as u32);
             check_same_settings(&existing, &options)?;
@@ -69,7 +69,7 @@ pub(super) async fn create(context: &Context, args: CreateArgs) -> Result<(), Fa
                 return print_planned(console, name, &format!("keep store {name}, which has these settings"));
             }
             match existing.state {
-                StoreState::Starting | StoreState::Unknown => client.wait_for_store(name).await?,
+                StoreState::Starting | StoreState::Unknown => client.stores().wait_for(name).await?,
                 _ => existing,
             }
         }
@@ -79,7 +79,7 @@ pub(super) async fn create(context: &Context, args: CreateArgs) -> Result<(), Fa
             let layout = show::layout(options.shards.into(), options.replicas);
             return print_planned(console, name, &format!("create store {name}: {layout}"));
         }
-        Err(_) => client.create_store(name, &options).await?,
+        Err(_) => client.stores().create(name, &options).await?,
     };
     if store.state == StoreState::Healthy && store.resp.is_empty() {
         console.warn("no node serves the Redis protocol: check `chunkserver.kv.listen` and the logs of the nodes");
@@ -108,11 +108,11 @@ fn check_same_settings(existing: &StoreInfo, wanted: &StoreOptions) -> Result<()
 /// For a dry run, checks that the owner and the cluster exist, and that no bucket is called `name`.
 async fn check_new(client: &Client, name: &str, options: &StoreOptions) -> Result<(), Failure> {
     preflight::require_users(client, options.owner.as_slice()).await?;
-    if client.list_buckets().await?.iter().any(|bucket| bucket.name == name) {
+    if client.buckets().list().await?.iter().any(|bucket| bucket.name == name) {
         return Err(Failure::of(ErrorCode::BucketExists, format!("the bucket {name} already exists")));
     }
     if let Some(wanted) = &options.cluster
-        && client.status().await?.clusters.iter().all(|cluster| cluster.name != *wanted)
+        && client.monitoring().status().await?.clusters.iter().all(|cluster| cluster.name != *wanted)
     {
         return Err(Failure::of(ErrorCode::ClusterNotFound, format!("there is no cluster {wanted:?}")));
     }
@@ -123,10 +123,10 @@ pub(super) async fn set(context: &Context, args: SetArgs) -> Result<(), Failure>
     let (connection, name) = (context.connection(None).await?, &args.store);
     if args.dry_run {
         require_admin(&connection).await?;
-        connection.client.store_info(name).await?;
+        connection.client.stores().info(name).await?;
         return print_planned(&context.console, name, &format!("change store {name}: quota {}", args.quota));
     }
-    show::summary(&context.console, &connection.client.set_store_quota(name, args.quota.0).await?)
+    show::summary(&context.console, &connection.client.stores().set_quota(name, args.quota.0).await?)
 }
 
 pub(super) async fn require_admin(connection: &Connection) -> Result<(), Failure> {

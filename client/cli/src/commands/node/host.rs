@@ -45,7 +45,7 @@ impl<'a> Host<'a> {
         let began = clock.now();
         let mut said = String::new();
         loop {
-            let report = Box::new(connection.client.report().await?);
+            let report = Box::new(connection.client.monitoring().report().await?);
             let known = host_checks::resolve_name(&report, name);
             let Some(reason) = host_checks::find_uncertainty(&report, known.as_deref().unwrap_or(name), order) else {
                 let name = known?;
@@ -66,7 +66,7 @@ impl<'a> Host<'a> {
     }
 
     pub(super) async fn drain(mut self, wait: bool, dry_run: bool) -> Result<(), Failure> {
-        let buckets = self.connection.client.list_buckets().await?;
+        let buckets = self.connection.client.buckets().list().await?;
         let codes = Vec::from_iter(buckets.iter().filter_map(|bucket| bucket.erasure?.code()));
         host_checks::check_room(&self.report, &self.name, &codes)?;
         host_checks::check_quorums(&self.report, &self.name)?;
@@ -111,7 +111,7 @@ impl<'a> Host<'a> {
         host_checks::check_data_is_elsewhere(&current.report, &self.name)?;
         current.send(order).await?;
         if let Some(machine) = current.report.machines.iter().find(|machine| machine.name == self.name) {
-            self.connection.client.remove_machine(&self.name).await?;
+            self.connection.client.machines().remove(&self.name).await?;
             if machine.roles.contains(&ServerRole::Supernode) {
                 console.note("its disks may hold the CA's key: erase them, or replace the CA with `dbfs cert rotate`");
             }

@@ -178,7 +178,7 @@ async fn info(context: &Context, connection: &Connection, found: &NodeTarget) ->
     }
     let state = match node.state {
         NodeState::Drained if node.needed_because.is_empty() => {
-            connection.client.report().await?.describe_completed_drain().to_owned()
+            connection.client.monitoring().report().await?.describe_completed_drain().to_owned()
         }
         NodeState::Drained => health::describe_drained_node(node),
         NodeState::Draining => format!("draining: {}", node.needed_because),
@@ -239,7 +239,7 @@ async fn drain(
     }
     let done = match &found.disk {
         Some(_) => "drained: it may be removed",
-        None => connection.client.report().await?.describe_completed_drain(),
+        None => connection.client.monitoring().report().await?.describe_completed_drain(),
     };
     found.send_order(connection, order, false).await?;
     if !wait {

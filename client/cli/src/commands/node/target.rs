@@ -37,7 +37,7 @@ pub(crate) async fn wait_for_cluster_reports(context: &Context, connection: &Con
     let clock = &context.seams.clock;
     let began = clock.now();
     loop {
-        let installation = connection.client.status().await?;
+        let installation = connection.client.monitoring().status().await?;
         let is_complete = installation.clusters.iter().all(|cluster| cluster.report_age.is_some());
         if is_complete || clock.now().since(began) >= REPORT_WAIT_MAX {
             return Ok(installation);
@@ -146,6 +146,7 @@ impl NodeTarget {
     ) -> Result<String, Failure> {
         connection
             .client
+            .clusters()
             .order_node(&self.group, self.node.member.node, order, dry_run)
             .await
             .map_err(|error| Failure::from(error).at(self.name()))
@@ -231,7 +232,7 @@ async fn describe_disk_drain(connection: &Connection, found: &NodeTarget, disk: 
     let progress = health::describe_disk_drain(disk);
     let key = (found.node.member.node, disk.path.clone());
     // If this request fails, the next poll reports the failure.
-    let report = connection.client.report().await.ok();
+    let report = connection.client.monitoring().report().await.ok();
     match report.and_then(|report| report.safety_of(&found.group).blocked_disk_drains.remove(&key)) {
         Some(reason) => format!("{progress}; blocked: {reason}"),
         None => progress,

@@ -86,7 +86,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let mut left = args.limit.unwrap_or(usize::MAX);
     let mut is_first = true;
     let mut public = PublicPaths::look_up(&connection.client, [&path]);
-    let mut pages = connection.client.search_with(&path, query, options);
+    let mut pages = connection.client.files().search_with(&path, query, options);
     while left > 0
         && let Some(mut page) = pages.next_page().await?
     {

@@ -63,7 +63,7 @@ pub(super) async fn create(context: &Context, args: &CreateArgs) -> Result<(), F
         let path = format!("/{bucket}@{}", name.unwrap_or("TIME"));
         return print_planned(&context.console, &path, &format!("create snapshot {path}"));
     }
-    print(context, bucket, &client.create_snapshot(bucket, name, until).await?)
+    print(context, bucket, &client.snapshots().create(bucket, name, until).await?)
 }
 
 pub(super) async fn lock(context: &Context, args: &LockArgs) -> Result<(), Failure> {
@@ -76,7 +76,7 @@ pub(super) async fn lock(context: &Context, args: &LockArgs) -> Result<(), Failu
         let path = format!("/{bucket}@{name}");
         return print_planned(&context.console, &path, &format!("lock {path} until {} UTC", human::date(until)));
     }
-    print(context, bucket, &client.lock_snapshot(bucket, name, until).await?)
+    print(context, bucket, &client.snapshots().lock(bucket, name, until).await?)
 }
 
 pub(super) async fn delete(context: &Context, args: &Selection) -> Result<(), Failure> {
@@ -94,7 +94,7 @@ pub(super) async fn delete(context: &Context, args: &Selection) -> Result<(), Fa
         }
         context.confirm(format!("Delete {object}?")).await?;
     }
-    client.delete_snapshot(bucket, name).await?;
+    client.snapshots().delete(bucket, name).await?;
     context.console.answer(&json!({ "bucket": bucket, "name": name, "path": path }), || format!("{path}  deleted"))
 }
 
@@ -105,7 +105,7 @@ fn print(context: &Context, bucket: &str, snapshot: &Snapshot) -> Result<(), Fai
 
 /// Checks the caller's rights. Returns the snapshots, or `None` if the caller may not list them.
 async fn preflight(client: &Client, bucket: &str, needs: Rights) -> Result<Option<Vec<Snapshot>>, Failure> {
-    let snapshots = match client.snapshots(bucket).await {
+    let snapshots = match client.snapshots().list(bucket).await {
         Err(error) if error.error_code() == ErrorCode::Denied => None,
         list => Some(list?.snapshots),
     };

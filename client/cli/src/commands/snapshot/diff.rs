@@ -38,7 +38,7 @@ pub(super) async fn print_all(
 ) -> Result<(), Failure> {
     let mut token = None;
     loop {
-        let page = client.diff_snapshots(request, token.as_deref()).await?;
+        let page = client.snapshots().diff(request, token.as_deref()).await?;
         for mut difference in page.differences {
             adjust(&mut difference);
             console.item(&difference, || {

@@ -51,14 +51,14 @@ pub(super) async fn run(context: &Context, bucket: Option<&str>) -> Result<(), F
 async fn fetch(context: &Context, bucket: Option<&str>) -> Result<Vec<(String, SnapshotList)>, Failure> {
     if let Some(bucket) = bucket.filter(|bucket| *bucket != "/") {
         let target = Target::parse_bucket(bucket, None)?;
-        let mut list = target.connect(context).await?.snapshots(&target.bucket).await?;
+        let mut list = target.connect(context).await?.snapshots().list(&target.bucket).await?;
         list.snapshots.retain(|snapshot| target.names.iter().all(|name| *name == snapshot.name));
         return Ok(vec![(target.bucket, list)]);
     }
     let (client, mut lists) = (context.connection(None).await?.client, Vec::new());
-    for details in client.list_buckets().await? {
+    for details in client.buckets().list().await? {
         if details.snapshot_count > 0 || details.snapshots != Some(SnapshotSchedule::default()) {
-            match client.snapshots(&details.name).await {
+            match client.snapshots().list(&details.name).await {
                 // The caller may list only a part of the bucket, or it is gone.
                 Err(error) if error.error_code() == ErrorCode::Denied || error.kind() == Kind::NotFound => {}
                 list => lists.push((details.name, list?)),
@@ -102,7 +102,7 @@ pub(crate) fn check_unlocked(bucket: &str, snapshot: &Snapshot) -> Result<(), Fa
 /// The newest snapshot that has an entry at `path`, as far as the caller can find out.
 pub(crate) async fn find_holder(client: &Client, path: &RemotePath) -> Option<String> {
     let bucket = path.bucket()?;
-    let lookups = client.snapshots(bucket).await.ok()?.snapshots.into_iter().rev().map(|snapshot| async move {
+    let lookups = client.snapshots().list(bucket).await.ok()?.snapshots.into_iter().rev().map(|snapshot| async move {
         let there = path.as_str().replacen(bucket, &format!("{bucket}@{}", snapshot.name), 1).parse().ok()?;
         client.stat(&there).await.ok().map(|_| snapshot.name)
     });

@@ -51,7 +51,7 @@ pub(super) async fn run(context: &Context, args: &Args) -> Result<(), Failure> {
     if args.dry_run {
         return print_plan(console, &client, &source, &to, to == original).await;
     }
-    let restore = wait(context, &client, client.begin_restore(from, Some(&to)).await?).await?;
+    let restore = wait(context, &client, client.snapshots().begin_restore(from, Some(&to)).await?).await?;
     console.answer(&restore, || format!("{}  {}", console.name_out(&restore.to), describe_counts(&restore)))?;
     console.flush()?;
     let undo = to.as_str().replacen(&source.bucket, &format!("{}@{}", source.bucket, restore.undo_snapshot), 1);
@@ -76,7 +76,8 @@ async fn wait(context: &Context, client: &Client, restore: SnapshotRestore) -> R
     let reading = Arc::new(Mutex::new(Reading::default()));
     let shown = Arc::clone(&reading);
     let _display = ProgressDisplay::start(&context.console, &context.seams.clock, move || shown.lock().clone());
-    let waiting = client.wait_for_restore(restore, |restore| reading.lock().name = describe_progress(restore));
+    let waiting =
+        client.snapshots().wait_for_restore(restore, |restore| reading.lock().name = describe_progress(restore));
     let result = context.shutdown.guard(waiting).await.unwrap_or(Err(client::Error::Interrupted));
     result.map_err(|error| Failure::from(error).hint(CONTINUES))
 }

@@ -119,16 +119,16 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         Verb::Add(args) => {
             let AddArgs { name, location, replica, replace, dry_run } = *args;
             let location = replica.add_to(location.load()?)?;
-            let warnings = client.add_tier(&name, location, replace, dry_run).await?;
+            let warnings = client.tiers().add(&name, location, replace, dry_run).await?;
             warn(console, &warnings);
             if dry_run {
                 return print_planned(console, &name, &format!("add tier {name}"));
             }
-            let tiers = client.list_tiers().await.unwrap_or_default();
+            let tiers = client.tiers().list().await.unwrap_or_default();
             note_read_only(console, tiers.iter().filter(|tier| tier.name == name));
             console.answer(&json!({ "name": name, "state": "active" }), || format!("tier {name} is ready"))
         }
-        Verb::List => list(console, &client.list_tiers().await?),
+        Verb::List => list(console, &client.tiers().list().await?),
         Verb::Status { name, wait } => status(context, client, name.as_deref(), wait).await,
         Verb::Verify { name } => verify(context, client, &name).await,
         Verb::TakeOver { name, force, dry_run } => take_over::run(context, client, &name, force, dry_run).await,
@@ -194,7 +194,7 @@ async fn status(context: &Context, client: &Client, name: Option<&str>, wait: bo
 }
 
 async fn verify(context: &Context, client: &Client, name: &str) -> Result<(), Failure> {
-    client.verify_tier(name).await?;
+    client.tiers().verify(name).await?;
     // Stop waiting if the tier is unreachable. The clusters keep retrying the verification, so this command would
     // otherwise hang until the tier is back.
     let is_done = |tier: &TierStatus| tier.verification.is_some() || is_unreachable(tier);
@@ -227,8 +227,8 @@ fn is_unreachable(tier: &TierStatus) -> bool {
 }
 
 async fn remove(context: &Context, client: &Client, name: &str, no_wait: bool, dry_run: bool) -> Result<(), Failure> {
-    client.remove_tier(name, true).await?;
-    let tier = client.list_tiers().await?.into_iter().find(|tier| tier.name == name);
+    client.tiers().remove(name, true).await?;
+    let tier = client.tiers().list().await?.into_iter().find(|tier| tier.name == name);
     let (moved, warnings) = tier.map(|tier| (tier.moved_bytes, tier.warnings)).unwrap_or_default();
     warn(&context.console, &warnings);
     let effect = format!("tier {name}, after bringing {} back to the nodes", ByteCount::new(moved));
@@ -236,7 +236,7 @@ async fn remove(context: &Context, client: &Client, name: &str, no_wait: bool, d
         return print_planned(&context.console, name, &format!("remove {effect}"));
     }
     context.confirm(format!("Remove {effect}?")).await?;
-    client.remove_tier(name, false).await?;
+    client.tiers().remove(name, false).await?;
     let tiers = wait_until(context, client, Some(name), |tiers| no_wait || tiers.iter().all(|it| !it.removing)).await?;
     let (state, text) = match tiers.first() {
         None => ("removed", "removed"),
@@ -261,7 +261,7 @@ async fn wait_until(
     let (console, clock) = (&context.console, &context.seams.clock);
     let (progress, shown) = watch::channel(Reading::default());
     let _display = ProgressDisplay::start(console, clock, move || shown.borrow().clone());
-    let mut tiers = client.list_tiers().await?;
+    let mut tiers = client.tiers().list().await?;
     loop {
         tiers.retain(|tier| name.is_none_or(|name| tier.name == name));
         if is_done(&tiers) {
@@ -273,7 +273,7 @@ async fn wait_until(
         let text = format!("waiting: {waiting} to upload, {moved} only in S3{}", problem.unwrap_or_default());
         progress.send_modify(|reading| reading.name = text);
         clock.sleep(POLL_PERIOD).await;
-        match client.list_tiers().await {
+        match client.tiers().list().await {
             Err(error) if error.kind().is_passing() => console.failure(&error.into()),
             answer => tiers = answer?,
         }

@@ -22,7 +22,7 @@ pub(super) async fn run(
     if !force {
         console.message("Checking that no other installation uses the tier. This can take half a minute.");
     }
-    let mut found = client.take_over_tier(name, force, true).await?;
+    let mut found = client.tiers().take_over(name, force, true).await?;
     if let Some(preview) = &found {
         for object in &preview.foreign_writes {
             let object = human::plain(object);
@@ -35,7 +35,7 @@ pub(super) async fn run(
         if !dry_run {
             context.confirm(format!("Take over tier {name}, and permanently delete {}?", deletions(preview))).await?;
             // If the reply was lost, the retry finds the tier taken over.
-            found = client.take_over_tier(name, force, false).await?.or(found);
+            found = client.tiers().take_over(name, force, false).await?.or(found);
         } else {
             console.message("If the original installation still runs, it loses the files in these objects.");
         }

@@ -20,12 +20,12 @@ impl StatusFeed {
     /// that.
     pub(super) async fn status(&mut self) -> Result<Report, Failure> {
         if let Some(connection) = &self.connection {
-            match connection.client.report().await {
+            match connection.client.monitoring().report().await {
                 Err(error) if error.is_denied() => self.connection = None,
                 status => return Ok(status?),
             }
         }
         let connection = self.connection.insert(self.context.connection_without_quorum().await?);
-        Ok(connection.client.report().await?)
+        Ok(connection.client.monitoring().report().await?)
     }
 }

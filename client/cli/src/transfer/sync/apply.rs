@@ -158,7 +158,7 @@ impl Executor<'_> {
             true => attributes::read(&self.roots.named, local, true)?,
             false => BTreeMap::new(),
         };
-        self.client.update_directory(path, metadata).await?;
+        self.client.files().update_directory(path, metadata).await?;
         Ok(())
     }
 

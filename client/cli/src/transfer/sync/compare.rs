@@ -340,7 +340,7 @@ impl Comparer {
         }
         let path = self.roots.remote_path(&remote.relative)?;
         let reading = async {
-            let entry = self.client.stat_version(&path, VersionId::new(remote.version())).await?;
+            let entry = self.client.files().stat_version(&path, VersionId::new(remote.version())).await?;
             self.client.has_content(&entry, Digest::new(*hash.as_bytes())).await
         };
         Ok(Handle::current().block_on(self.context.shutdown.guard(reading)).ok_or_else(Failure::interrupted)??)

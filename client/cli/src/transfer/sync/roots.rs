@@ -118,7 +118,7 @@ impl Roots {
             return Ok(());
         }
         let remote = self.remote.as_str();
-        match client.explain_rights(&self.remote, None).await.map_err(Failure::from) {
+        match client.grants().explain_rights(&self.remote, None).await.map_err(Failure::from) {
             Ok(explanation) if explanation.rights.contains(Rights::LIST) => Ok(()),
             Ok(_) => Err(Failure::of(ErrorCode::Denied, format!("--delete needs the right list on all of {remote}"))
                 .hint("sync a directory that you may list completely, or omit --delete")
