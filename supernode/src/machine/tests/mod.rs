@@ -1,4 +1,5 @@
 //! Tests that cover the tables and commands of all features.
 
 mod damage;
+mod invariants;
 mod plans;
