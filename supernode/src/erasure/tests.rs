@@ -19,9 +19,8 @@ use super::admission;
 use super::policies::Policies;
 use crate::context::memory::cluster_reports::ReportView;
 use crate::machine::fixture::{ALPHA, TestGroup};
-use crate::model::audit::audit_log;
+use crate::model::buckets::settings;
 use crate::model::buckets::tolerance::ToleranceSearch;
-use crate::model::buckets::{bucket, settings};
 use crate::model::clusters::cluster;
 use crate::objects::tests::objects::change;
 use crate::tiers::api::rule;
@@ -58,7 +57,7 @@ fn report(states: &[NodeState], erasure: Option<ClusterReport>) -> ReportView {
 fn code_and_delay_change_separately() {
     let mut group = TestGroup::new();
     assert_eq!(set(&mut group, "ada", None, Some(5)), "E_INVALID");
-    let id = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id;
+    let id = group.bucket("ada").id;
     for (code, after, expected) in [
         (WIDE, None, Some(Policy { code: WIDE, after_millis: 3_600_000 })),
         (None, Some(0), Some(Policy { code: WIDE, after_millis: 0 })),
@@ -68,8 +67,7 @@ fn code_and_delay_change_separately() {
         assert_eq!(set(&mut group, "ada", code, after), "ok");
         assert_eq!(settings::of_bucket(&group.tables, id).unwrap().erasure, expected);
     }
-    let records = audit_log::after(&group.tables, 0, 100).unwrap().map(Result::unwrap);
-    let details: Vec<_> = records.filter(|it| it.action == "bucket.set").map(|it| it.detail).collect();
+    let details: Vec<_> = group.audit().filter(|it| it.action == "bucket.set").map(|it| it.detail).collect();
     assert_eq!(details, ["erasure=4+2", "erasure_after=0ms", "erasure=2+1", "erasure=off"]);
 }
 
@@ -97,7 +95,7 @@ fn only_changes_raise_the_revision_and_the_last_bucket_ends_the_use() {
 #[test]
 fn acceptance_reaches_the_clusters_and_ends_with_the_code() {
     let mut group = TestGroup::new();
-    let id = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id;
+    let id = group.bucket("ada").id;
     for (erasure, accept_lower_tolerance, expected) in [
         (WIDE, None, (false, true)),
         (None, Some(true), (true, true)),

@@ -1,7 +1,6 @@
 //! Tests the state of lost content, the mapping to its names, and write-offs.
 
 use common::ids::VersionId;
-use common::time::ClusterTime;
 use proto::buckets::v1::SnapshotLock;
 use proto::buckets::v1::change_snapshot_request::Action as SnapshotAction;
 use proto::loss::v1::{Cause, Holder, Kind};
@@ -15,7 +14,6 @@ use proto::objects::v1::{CompleteMultipart, CopyFile, Description, VersioningSta
 use super::api::list::list_recorded;
 use crate::machine::fixture::{ALPHA, TestGroup};
 use crate::model::counter::{LOCATIONS_IN_DOUBT, LOSS_CHANGES};
-use crate::model::names::entry;
 use crate::model::upgrade::old_levels;
 use crate::model::versions::{loss, loss_check};
 use crate::objects::tests::objects::change;
@@ -27,14 +25,14 @@ impl TestGroup {
     }
 
     fn unreadable(&self) -> Vec<(Kind, String)> {
-        let all = list_recorded(&self.tables, ClusterTime::from_millis(self.now));
+        let all = list_recorded(&self.tables, self.time());
         let mut names: Vec<_> = all.into_iter().map(|reference| (reference.kind(), reference.path)).collect();
         names.sort();
         names
     }
 
     pub(crate) fn holders(&self) -> Vec<Holder> {
-        list_recorded(&self.tables, ClusterTime::from_millis(self.now)).into_iter().filter_map(|it| it.holder).collect()
+        list_recorded(&self.tables, self.time()).into_iter().filter_map(|it| it.holder).collect()
     }
 
     pub(crate) fn write_off(&mut self, user: &str, holders: Vec<Holder>) -> Result<u64, String> {
@@ -59,7 +57,7 @@ impl TestGroup {
     }
 
     fn shows_lost(&self, path: &str) -> bool {
-        let found = entry::stat(&self.tables, self.as_caller("ada"), &path.parse().unwrap()).unwrap();
+        let found = self.stat(path).unwrap();
         found.metadata.iter().any(|one| one.key == proto::metadata::LOST)
     }
 }
@@ -188,7 +186,7 @@ fn write_off_of_a_current_file_removes_it_from_a_locked_snapshot() {
     assert_eq!(group.write_off("root", group.holders()), Ok(1));
     group.expire(10);
     assert!(!loss::exists(&group.tables).unwrap());
-    assert!(entry::stat(&group.tables, group.as_caller("ada"), &"/ada@locked/lost".parse().unwrap()).is_err());
+    assert!(group.stat("/ada@locked/lost").is_err());
     assert_eq!(group.snapshots().snapshots[0].files, 0);
     group.check_accounts();
 }

@@ -4,6 +4,7 @@ use common::ids::{UploadId, UserId, VersionId};
 use common::lifecycle::Session;
 use common::time::ClusterTime;
 use consensus::{FeatureLevel, level_of_tables};
+use proto::audit::v1::Record;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
@@ -18,9 +19,15 @@ use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::access::user;
 use crate::model::apply_context::{ApplyContext, decode_refusal};
-use crate::model::levels;
+use crate::model::audit::audit_log;
+use crate::model::buckets::bucket::{self, Bucket};
+use crate::model::error::{ApplyError, split_refusal};
+use crate::model::names::entry::{self, Entry};
 use crate::model::upgrade::migrations;
 use crate::model::uploads::session;
+use crate::model::versions::locate::Reading;
+use crate::model::versions::resolve::{Resolved, resolve};
+use crate::model::{counter, levels};
 
 /// The trash retention in tests.
 pub(crate) const KEEP_MILLIS: u64 = 10_000;
@@ -58,10 +65,17 @@ impl TestGroup {
         migrations::raise_level(&self.tables, level_of_tables(&self.tables).unwrap(), to).unwrap();
     }
 
+    pub(crate) fn time(&self) -> ClusterTime {
+        ClusterTime::from_millis(self.now)
+    }
+
+    pub(crate) fn context(&self) -> ApplyContext<'_> {
+        ApplyContext::new(&self.tables, self.time(), u64::MAX)
+    }
+
     pub(crate) fn apply(&mut self, command: log::Command) -> log::Reply {
-        let at = ApplyContext::new(&self.tables, ClusterTime::from_millis(self.now), u64::MAX);
         let proposed_nanos = Some(proto::mounts::nanos(self.now));
-        apply(at, log::Command { proposed_nanos, ..command }).unwrap()
+        apply(self.context(), log::Command { proposed_nanos, ..command }).unwrap()
     }
 
     pub(crate) fn run(&mut self, body: Command) -> Result<Reply, Refusal> {
@@ -334,6 +348,29 @@ impl TestGroup {
         }
     }
 
+    pub(crate) fn bucket(&self, name: &str) -> Bucket {
+        bucket::by_name(&self.tables, name).unwrap().unwrap()
+    }
+
+    /// The entry at `path`, as `ada` sees it.
+    pub(crate) fn stat(&self, path: &str) -> Result<Entry, ApplyError> {
+        entry::stat(&self.tables, self.as_caller("ada"), &path.parse().unwrap())
+    }
+
+    pub(crate) fn resolve(&self, user: &str, path: &str, id: Option<VersionId>) -> Result<Resolved, ApplyError> {
+        resolve(&self.tables, self.as_caller(user), &path.parse().unwrap(), id, Reading::default())
+    }
+
+    /// The id of the latest trash item.
+    pub(crate) fn newest_trash(&self) -> u64 {
+        counter::TRASH.get(&self.tables).unwrap()
+    }
+
+    /// The records of the audit log, oldest first.
+    pub(crate) fn audit(&self) -> impl Iterator<Item = Record> {
+        audit_log::after(&self.tables, 0, 10_000).unwrap().map(Result::unwrap)
+    }
+
     /// Every row of every table, including the audit log.
     pub(crate) fn dump(&self) -> Vec<(String, Vec<Value>)> {
         let mut tables = self.tables.prepare("SELECT name FROM sqlite_schema WHERE type = 'table'").unwrap();
@@ -368,7 +405,13 @@ pub(crate) fn user_command(name: &str, admin: bool, bootstrap: bool, caller: Opt
     }
 }
 
-/// The id of a user made by [`TestGroup::new`].
-pub(crate) fn id_of(bench: &TestGroup, name: &str) -> UserId {
-    bench.user(name).id
+/// The refusal of a query that must not succeed.
+#[track_caller]
+pub(crate) fn refusal<T: std::fmt::Debug>(result: Result<T, ApplyError>) -> Refusal {
+    split_refusal(result).unwrap().unwrap_err()
+}
+
+#[track_caller]
+pub(crate) fn ok(code: impl AsRef<str>) {
+    assert_eq!(code.as_ref(), "ok");
 }

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 
 use common::ids::{UploadId, VersionId};
 use common::random::Random;
-use common::time::ClusterTime;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_replication::Change;
 use proto::names_log::v1::command::Body as Command;
@@ -80,7 +79,7 @@ impl World {
     /// The clusters read the copies that the pending verifications need. Those in the cluster `rotten` are damaged.
     fn verify(&mut self, rotten: Option<usize>) {
         let tables = &self.group.tables;
-        let reconciler = Reconciler::new(tables, ClusterTime::from_millis(self.group.now)).unwrap();
+        let reconciler = Reconciler::new(tables, self.group.time()).unwrap();
         let mut verdicts = Vec::new();
         for task in backlog::verifications(tables, Position::default(), 1000).unwrap() {
             let mut verdict = log::CopyVerdict { version: task.version.get(), ..Default::default() };
@@ -369,9 +368,7 @@ fn only_idle_moves_and_copies_of_deleted_files_are_stranded() {
     world.group.put_small("ada", "/ada/inline", b"content");
     let command = log::BeginMoves { cluster_id: ALPHA.to_vec().into(), kept_bytes_max: 0, lease_millis: 500 };
     let Ok(Reply::Moves(begun)) = world.group.run(Command::BeginMoves(command)) else { panic!("refused") };
-    let by_cluster = |group: &TestGroup| {
-        [0, 1].map(|at| stranded(&group.tables, number(at), ClusterTime::from_millis(group.now)).unwrap())
-    };
+    let by_cluster = |group: &TestGroup| [0, 1].map(|at| stranded(&group.tables, number(at), group.time()).unwrap());
     assert!(by_cluster(&world.group).iter().all(Vec::is_empty));
 
     assert_eq!(world.group.delete("ada", "/ada/deleted", false), "ok");

@@ -8,9 +8,8 @@ use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 
 use crate::core::fingerprint;
-use crate::machine::fixture::{ALPHA, TestGroup, WINDOW_MILLIS, id_of, user_command};
+use crate::machine::fixture::{ALPHA, TestGroup, WINDOW_MILLIS, user_command};
 use crate::model::access::{key, revocation, user};
-use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket;
 use crate::model::uploads::session;
 use crate::uploads;
@@ -19,7 +18,7 @@ use crate::uploads::apply::open_upload::precheck as precheck_upload;
 fn enable(bench: &TestGroup, caller: &str, user: &str, enabled: bool) -> Command {
     Command::SetUserEnabled(log::SetUserEnabled {
         caller: Some(bench.caller(caller)),
-        user_id: id_of(bench, user).get(),
+        user_id: bench.user(user).id.get(),
         enabled,
     })
 }
@@ -35,8 +34,7 @@ fn password(bench: &TestGroup, caller: &str, user_id: u64) -> Command {
 #[test]
 fn a_user_owns_the_bucket_of_their_name() {
     let bench = TestGroup::new();
-    let bucket = bucket::by_name(&bench.tables, "ada").unwrap().unwrap();
-    assert_eq!(bucket.owner, id_of(&bench, "ada"));
+    assert_eq!(bench.bucket("ada").owner, bench.user("ada").id);
     assert_eq!(user::after(&bench.tables, "", 10).unwrap().len(), 3);
 }
 
@@ -63,8 +61,7 @@ fn only_administrators_set_the_replication_factor() {
     };
     let opened = |bench: &mut TestGroup, path: &str| {
         let opening = bench.open_command("ada", path);
-        let at = ApplyContext::new(&bench.tables, ClusterTime::from_millis(bench.now), u64::MAX);
-        let foreseen = precheck_upload(at, &opening).unwrap().unwrap();
+        let foreseen = precheck_upload(bench.context(), &opening).unwrap().unwrap();
         let Ok(Reply::Upload(upload)) = bench.run(Command::OpenUpload(opening)) else { panic!("{path}") };
         assert_eq!(upload.copies, foreseen.copies);
         upload.copies
@@ -93,7 +90,7 @@ fn only_administrators_set_user_quotas() {
     let set = |bench: &TestGroup, caller: &str, user_id, quota_bytes| {
         Command::SetQuota(log::SetQuota { caller: Some(bench.caller(caller)), user_id, quota_bytes })
     };
-    let ada = id_of(&bench, "ada").get();
+    let ada = bench.user("ada").id.get();
     for (caller, user_id, quota, code) in [
         ("ada", ada, None, "E_DENIED"),
         ("root", 999, None, "E_USER_NOT_FOUND"),
@@ -141,7 +138,7 @@ fn password_change_revokes_old_tokens() {
 fn role_change_needs_an_administrator_and_keeps_the_last_one() {
     let mut bench = TestGroup::new();
     let set = |bench: &TestGroup, caller: &str, user: &str, admin| {
-        let (caller, user_id) = (Some(bench.caller(caller)), id_of(bench, user).get());
+        let (caller, user_id) = (Some(bench.caller(caller)), bench.user(user).id.get());
         Command::SetRole(log::SetRole { caller, user_id, admin })
     };
     let by_ada = set(&bench, "ada", "ada", true);

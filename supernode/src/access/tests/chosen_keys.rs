@@ -8,7 +8,6 @@ use proto::rights::Rights;
 use crate::core::key_id::AccessKeyId;
 use crate::machine::fixture::TestGroup;
 use crate::model::access::{key_details, key_use};
-use crate::model::audit::audit_log;
 use crate::model::upgrade::old_levels;
 
 pub(crate) fn chosen(number: u64) -> log::CreateKey {
@@ -56,7 +55,7 @@ fn chosen_id_is_audited_and_is_free_after_its_revocation() {
     let details = format!("{:?}", key_details::of_key(&group.tables, id).unwrap());
     assert_eq!(group.make_directory(&format!("ada:{login}"), "/ada/d"), "ok");
     assert_eq!(group.change("ada", Change::RevokeKey(login)), "ok");
-    let records: Vec<_> = audit_log::after(&group.tables, 0, 100).unwrap().map(Result::unwrap).collect();
+    let records: Vec<_> = group.audit().collect();
     let of_key = records.iter().filter(|it| it.access_key_id == "minioadmin" || it.target == "key:minioadmin");
     assert_eq!(of_key.map(|it| it.action.as_str()).collect::<Vec<_>>(), ["key.create", "mkdir", "key.revoke"]);
     assert!(!format!("{records:?} {details}").contains("sesame"));

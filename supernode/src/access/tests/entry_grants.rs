@@ -11,12 +11,10 @@ use proto::rights::Rights;
 
 use super::shares::{create, id, link};
 use crate::access::read::{self, EntryListing};
-use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
+use crate::machine::fixture::{KEEP_MILLIS, TestGroup, ok};
 use crate::model::access::entry_grant::Position;
 use crate::model::access::{rules, share};
-use crate::model::audit::audit_log;
-use crate::model::names::entry;
-use crate::model::{counter, levels};
+use crate::model::levels;
 
 pub(super) const EDITOR: Rights = Rights::ALL.without(Rights::MANAGE);
 pub(super) const HR: &str = "/ada/a/hr";
@@ -69,10 +67,6 @@ impl TestGroup {
     }
 }
 
-pub(super) fn ok(code: impl AsRef<str>) {
-    assert_eq!(code.as_ref(), "ok");
-}
-
 /// A group in which bob may edit the directory [`HR`], which holds [`PAY`].
 pub(super) fn shared(versioned: bool) -> TestGroup {
     let mut group = TestGroup::new();
@@ -87,7 +81,7 @@ pub(super) fn shared(versioned: bool) -> TestGroup {
 /// Returns the id of the newest trash item.
 pub(super) fn trash(group: &mut TestGroup, path: &str) -> u64 {
     ok(group.delete("ada", path, true));
-    counter::TRASH.get(&group.tables).unwrap()
+    group.newest_trash()
 }
 
 pub(super) fn restore(group: &mut TestGroup, user: &str, trash_id: u64, part: &str, to: &str) -> String {
@@ -247,9 +241,7 @@ fn holder_restores_a_directory_without_the_entries_deleted_before_it_was_shared(
             trash(&mut group, PAY);
             let item = trash(&mut group, HR);
             ok(restore(&mut group, "bob", item, "", to));
-            let exists = |name: &str| {
-                entry::stat(&group.tables, group.as_caller("ada"), &format!("{to}/{name}").parse().unwrap()).is_ok()
-            };
+            let exists = |name: &str| group.stat(&format!("{to}/{name}")).is_ok();
             assert_eq!(["pay", "secret", "layoffs"].map(exists), [true, false, false], "{to}, versioned: {versioned}");
         }
     }
@@ -452,8 +444,7 @@ fn audit_log_follows_the_grant() {
     ok(group.rename("ada", HR, "/ada/hr", false));
     let item = trash(&mut group, "/ada/hr");
     ok(restore(&mut group, "bob", item, "", ""));
-    let records = audit_log::after(&group.tables, 0, 100).unwrap().map(Result::unwrap);
-    let of_grants = records.filter(|it| it.action.starts_with("grant.") && it.target == "user:bob");
+    let of_grants = group.audit().filter(|it| it.action.starts_with("grant.") && it.target == "user:bob");
     let lines: Vec<_> = of_grants.map(|it| format!("{} {} {} {}", it.user, it.action, it.path, it.detail)).collect();
     let expected = [
         "ada grant.add /ada/a/hr list,read,write,delete remove=manage share",

@@ -1,7 +1,6 @@
 //! Tests that an entry grant shows the trash and the history of its own entry, and of no other one at that path (P9).
 
 use common::ids::VersionId;
-use common::time::ClusterTime;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::objects::v1::ListObjectsRequest;
@@ -9,23 +8,20 @@ use proto::objects::v1::change::Action;
 use proto::objects::v1::{self as objects, VersioningState};
 use raft_server::row::NUMBER_MAX;
 
-use super::entry_grants::{EDITOR, HR, PAY, delete_key, ok, restore, restore_version, shared, trash};
-use crate::machine::fixture::TestGroup;
-use crate::model::versions::locate::Reading;
-use crate::model::versions::resolve::resolve;
+use super::entry_grants::{EDITOR, HR, PAY, delete_key, restore, restore_version, shared, trash};
+use crate::machine::fixture::{TestGroup, ok};
 use crate::objects::read::list;
 use crate::trash::read::{self, Listing};
 
 /// The ids of the trash items that bob sees at `path`.
 fn items(group: &TestGroup, path: &str) -> Vec<u64> {
     let asked = Listing { path: &path.parse().unwrap(), before: NUMBER_MAX, limit: 100, rows_max: 100, parts: true };
-    let page = read::list(&group.tables, group.as_caller("bob"), &asked, ClusterTime::from_millis(group.now));
+    let page = read::list(&group.tables, group.as_caller("bob"), &asked, group.time());
     page.unwrap().items.iter().map(|listed| listed.item.id).collect()
 }
 
 fn sees_children(group: &TestGroup, item: u64) -> bool {
-    let now = ClusterTime::from_millis(group.now);
-    read::children(&group.tables, group.as_caller("bob"), (item, &HR.parse().unwrap()), ("", 10), now).is_ok()
+    read::children(&group.tables, group.as_caller("bob"), (item, &HR.parse().unwrap()), ("", 10), group.time()).is_ok()
 }
 
 /// The versions, delete markers and common prefixes that bob sees in [`HR`].
@@ -43,7 +39,7 @@ fn versions(group: &TestGroup) -> (Vec<u64>, Vec<String>) {
 }
 
 fn can_read(group: &TestGroup, version: VersionId) -> bool {
-    resolve(&group.tables, group.as_caller("bob"), &PAY.parse().unwrap(), Some(version), Reading::default()).is_ok()
+    group.resolve("bob", PAY, Some(version)).is_ok()
 }
 
 #[test]

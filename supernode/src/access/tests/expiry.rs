@@ -1,6 +1,5 @@
 //! Keys and links expire by either clock, and the wall clock deletes none (P9).
 
-use common::time::ClusterTime;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
@@ -38,7 +37,7 @@ fn with_credentials(mut group: TestGroup) -> TestGroup {
 
 fn left(group: &TestGroup, number: u64, wall_millis: u64) -> u64 {
     let key = access_key::of_login(&group.tables, id(number)).unwrap().unwrap();
-    let now = DualTime { cluster: ClusterTime::from_millis(group.now), wall_millis };
+    let now = DualTime { cluster: group.time(), wall_millis };
     expiry::millis_left(&group.tables, &key, now).unwrap().unwrap()
 }
 

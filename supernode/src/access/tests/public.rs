@@ -13,7 +13,7 @@ use crate::access::read;
 use crate::core::permission::Caller;
 use crate::machine::fixture::TestGroup;
 use crate::model::access::{by_key, grant, public, rules};
-use crate::model::buckets::{bucket, settings};
+use crate::model::buckets::settings;
 use crate::model::names::slot::Slot;
 use crate::model::versions::resolve::{resolve, resolve_moved};
 use crate::objects::read::list;
@@ -106,7 +106,7 @@ fn each_flag_of_the_block_guards_its_own_origin() {
 #[test]
 fn policy_replaces_the_grants_and_loses_its_text_when_they_change() {
     let mut group = TestGroup::new();
-    let id = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id;
+    let id = group.bucket("ada").id;
     let text = |group: &TestGroup| settings::configuration(&group.tables, id).unwrap().rules.0.policy;
     group.grant("ada", "/ada/old", "*", Rights::READ);
     group.configure(policy(&[("/ada/a", Rights::READ), ("/ada/a", Rights::LIST)]));
@@ -186,7 +186,7 @@ fn public_share_stays_with_its_directory_until_a_policy_replaces_it() {
     assert_eq!(group.share("ada", "/ada/site", "*", Rights::PUBLIC), "ok");
     assert_eq!(group.rename("ada", "/ada/site", "/ada/www", false), "ok");
     assert_eq!([rights(&group, "/ada/www/index"), rights(&group, "/ada/site/index")], [Rights::PUBLIC, Rights::NONE]);
-    let id = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id;
+    let id = group.bucket("ada").id;
     assert_eq!(settings::configuration(&group.tables, id).unwrap().rules.0.policy, "");
     let paths: Vec<_> = public::of_policy(&group.tables, "ada").unwrap().into_iter().map(|it| it.prefix).collect();
     assert_eq!(paths, ["/ada/other/", "/ada/www/"]);

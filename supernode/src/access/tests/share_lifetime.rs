@@ -1,7 +1,6 @@
 //! Tests that a share link ends with its object, its creator's rights and its bucket's consent, and that managers see
 //! it (P9).
 
-use common::time::ClusterTime;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
@@ -12,11 +11,9 @@ use proto::rights::Rights;
 
 use super::shares::{create, id, link};
 use crate::access::read;
-use crate::machine::fixture::{KEEP_MILLIS, TestGroup, WINDOW_MILLIS};
+use crate::machine::fixture::{KEEP_MILLIS, TestGroup, WINDOW_MILLIS, ok};
 use crate::model::access::review_shares::{self, Cause};
 use crate::model::access::share;
-use crate::model::apply_context::ApplyContext;
-use crate::model::audit::audit_log;
 use crate::model::buckets::update::Update;
 use crate::model::buckets::{bucket, settings};
 use crate::model::levels;
@@ -29,10 +26,6 @@ const ALL: [u64; 3] = [FILE, FOLDER, INBOX];
 
 /// A name, a change, and the links that survive it.
 type Case = (&'static str, fn(&mut TestGroup), &'static [u64]);
-
-fn ok(code: impl AsRef<str>) {
-    assert_eq!(code.as_ref(), "ok");
-}
 
 fn upload_link(number: u64, path: &str) -> log::CreateShare {
     log::CreateShare { upload: true, ..link(number, path) }
@@ -67,7 +60,7 @@ fn delete_and_copy_in_one_command(group: &mut TestGroup) {
 
 fn expire_file(group: &mut TestGroup) {
     let version = group.put("ada", "/ada/a/d/f").get();
-    let bucket = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id;
+    let bucket = group.bucket("ada").id;
     let revision = settings::configuration(&group.tables, bucket).unwrap().revision;
     let versions = vec![log::ExpiredVersion { key: "a/d/f".into(), version, latest: true }];
     let command = log::ExpireObjects { bucket_id: bucket.get(), revision, versions, ..Default::default() };
@@ -75,15 +68,15 @@ fn expire_file(group: &mut TestGroup) {
 }
 
 fn set_rules(group: &mut TestGroup, edit: fn(&mut BucketSettings)) {
-    let mut update = Update::of(bucket::by_name(&group.tables, "ada").unwrap().unwrap());
+    let mut update = Update::of(group.bucket("ada"));
     update.edit_settings(&group.tables, |it| edit(&mut it.settings.0)).unwrap();
-    let at = ApplyContext::new(&group.tables, ClusterTime::from_millis(group.now), u64::MAX);
+    let at = group.context();
     update.write(at).unwrap();
     review_shares::apply(at, Cause { wall_millis: group.now, by_key: false }).unwrap();
 }
 
 fn millis_left(group: &TestGroup, number: u64) -> Option<u64> {
-    share::by_login(&group.tables, id(number)).unwrap()?.key.millis_left(ClusterTime::from_millis(group.now))
+    share::by_login(&group.tables, id(number)).unwrap()?.key.millis_left(group.time())
 }
 
 #[test]
@@ -125,8 +118,7 @@ fn link_ends_with_its_object_and_survives_overwrites() {
             group.put("ada", "/ada/a/d/f");
             assert_eq!(stored(&group), left, "{name}, versioned: {versioned}");
             assert_eq!(group.count("share_targets"), group.count("shares"));
-            let records = audit_log::after(&group.tables, 0, 100).unwrap().map(Result::unwrap);
-            assert_eq!(records.filter(|it| it.action == "share.end").count(), ALL.len() - left.len(), "{name}");
+            assert_eq!(group.audit().filter(|it| it.action == "share.end").count(), ALL.len() - left.len(), "{name}");
         }
     }
 }
@@ -231,7 +223,7 @@ fn manager_lists_and_revokes_the_links_of_others_below_the_managed_path() {
     ok(group.grant("ada", "/ada", "bob", Rights::READ));
     ok(create(&mut group, "bob", link(5, "/ada/a/d-2")));
     let listed = |group: &TestGroup, user: &str, path: &str| {
-        let (now, caller) = (ClusterTime::from_millis(group.now), group.as_caller(user));
+        let (now, caller) = (group.time(), group.as_caller(user));
         let (mut numbers, mut after) = (Vec::new(), (String::new(), 0));
         loop {
             let page = read::list_shares(&group.tables, caller, &path.parse().unwrap(), (&after.0, after.1), now, 2);

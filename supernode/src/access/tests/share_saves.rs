@@ -1,6 +1,5 @@
 //! Tests that a share link survives a save of its file, and never serves an unrelated file (P9, P13).
 
-use common::time::ClusterTime;
 use proto::access::v1::GrantKind;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
@@ -12,8 +11,6 @@ use proto::rights::Rights;
 use super::shares::{create, id, link};
 use crate::machine::fixture::TestGroup;
 use crate::model::access::{rules, share};
-use crate::model::audit::audit_log;
-use crate::model::buckets::bucket;
 use crate::model::names::slot::Slot;
 use crate::model::upgrade::old_levels;
 
@@ -52,7 +49,7 @@ fn run(group: &mut TestGroup, steps: &str) {
             ["mv", from, to] => assert_eq!(group.rename(user, &path(from), &path(to), true), "ok"),
             ["rm", name] => assert_eq!(group.delete(user, &path(name), false), "ok"),
             ["copy-key", from, to] => {
-                let bucket = bucket::by_name(&group.tables, "ada").unwrap().unwrap();
+                let bucket = group.bucket("ada");
                 let source_key = format!("d/{from}");
                 let source_version = Slot::of_key(&group.tables, &bucket, &source_key).unwrap().current.unwrap().get();
                 let copy = objects::CopyObject { source_key, source_version, description: None };
@@ -82,10 +79,7 @@ fn can_read(group: &TestGroup, path: &str) -> bool {
 }
 
 fn is_listed(group: &TestGroup) -> bool {
-    !share::visible(&group.tables, group.as_caller("bob"), "", ClusterTime::from_millis(group.now))
-        .unwrap()
-        .1
-        .is_empty()
+    !share::visible(&group.tables, group.as_caller("bob"), "", group.time()).unwrap().1.is_empty()
 }
 
 const SAVES: [&str; 14] = [
@@ -172,8 +166,7 @@ fn audit_log_shows_each_change_of_the_link_once() {
     ] {
         let mut group = prepare(TestGroup::new(), false);
         run(&mut group, steps);
-        let records = audit_log::after(&group.tables, 0, 100).unwrap().map(Result::unwrap);
-        let actions: Vec<_> = records.filter(|it| it.detail.starts_with("reason=")).map(|it| it.action).collect();
+        let actions: Vec<_> = group.audit().filter(|it| it.detail.starts_with("reason=")).map(|it| it.action).collect();
         assert_eq!(actions, expected, "{steps}");
     }
 }

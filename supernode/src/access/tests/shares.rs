@@ -41,7 +41,7 @@ fn download(group: &mut TestGroup, user: &str, number: u64) -> String {
 }
 
 fn count_listed(group: &TestGroup, user: &str) -> usize {
-    share::visible(&group.tables, group.as_caller(user), "", ClusterTime::from_millis(group.now)).unwrap().1.len()
+    share::visible(&group.tables, group.as_caller(user), "", group.time()).unwrap().1.len()
 }
 
 #[test]

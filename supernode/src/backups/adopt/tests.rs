@@ -16,7 +16,7 @@ use proto::rights::Rights;
 
 use super::*;
 use crate::core::update::to_map;
-use crate::machine::fixture::{ALPHA, TestGroup, id_of};
+use crate::machine::fixture::{ALPHA, TestGroup};
 use crate::model::backups::{origin, staged};
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
@@ -70,7 +70,7 @@ fn stage_paths(group: &mut TestGroup, cluster: [u8; 16], files: &[(u64, &str)]) 
 
 /// Returns the version and the path of each adopted file, with a star if it is superseded.
 fn adopt(group: &mut TestGroup) -> Vec<String> {
-    let command = log::AdoptFiles { user_id: id_of(group, "root").get(), ..Default::default() };
+    let command = log::AdoptFiles { user_id: group.user("root").id.get(), ..Default::default() };
     let (mut files, mut more) = (Vec::new(), true);
     while more {
         let Reply::Adopted(page) = step(group, ALPHA, Step::AdoptFiles(command)) else { panic!("another reply") };
@@ -141,7 +141,7 @@ fn divergence_skips_the_lost_ids_and_recovers_their_files() {
     let open = group.open("ada", "/ada/open").get();
     // The clock of the second leader is behind.
     for first_id in [TIMELINE, 0] {
-        let at = DivergenceContext { first_id, now: ClusterTime::from_millis(group.now) };
+        let at = DivergenceContext { first_id, now: group.time() };
         recovery::hold_content(&group.tables, &at).unwrap();
     }
     assert!(group.put("ada", "/ada/rewritten").get() > TIMELINE);
@@ -156,7 +156,7 @@ fn file_without_a_safe_path_goes_to_a_private_lost_and_found() {
     group.make_directory("ada", "/ada/directory");
     roll_back(&group);
     stage_paths(&mut group, ALPHA, &[(101, "/ada/directory"), (102, "/ada/file/x"), (103, "/new/a"), (104, "/new/a")]);
-    let transferred = Origin { owner_id: id_of(&group, "bob").get(), ..origin_at(&group, 105, "/ada/of-bob") };
+    let transferred = Origin { owner_id: group.user("bob").id.get(), ..origin_at(&group, 105, "/ada/of-bob") };
     let hinted = Origin { version: 106, path: "/ada/file".into(), ..Origin::default() };
     let unreadable = StoredVersion { unreadable: true, ..stored(&origin_at(&group, 107, "/ada/b"), 10) };
     let unknown = StoredVersion { origin: Default::default(), ..stored(&origin_at(&group, 108, "/ada/c"), 10) };
@@ -185,7 +185,7 @@ fn missing_parents_of_an_adopted_file_are_private() {
     roll_back(&group);
     stage_paths(&mut group, ALPHA, &[(101, "/ada/kept/lost/deeper/f")]);
     adopt(&mut group);
-    let mut directory = bucket::by_name(&group.tables, "ada").unwrap().unwrap().directory;
+    let mut directory = group.bucket("ada").directory;
     for (name, mode) in [("kept", None), ("lost", Some("0700")), ("deeper", Some("0700"))] {
         directory = tree::child(&group.tables, directory, name).unwrap().unwrap();
         let entries = to_map(&tree::metadata(&group.tables, directory).unwrap().entries);
@@ -238,7 +238,7 @@ fn keys_and_multipart_uploads_are_put_together_again() {
 fn origin_names_the_path_the_bucket_and_the_uploader() {
     let mut group = TestGroup::new();
     let id = group.put("ada", "/ada/a");
-    let expected = Origin { user_id: id_of(&group, "ada").get(), ..origin_at(&group, id.get(), "/ada/a") };
+    let expected = Origin { user_id: group.user("ada").id.get(), ..origin_at(&group, id.get(), "/ada/a") };
     assert_eq!(origin::of_upload(&group.tables, id.upload()).unwrap(), expected);
 }
 

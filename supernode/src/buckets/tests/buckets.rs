@@ -7,7 +7,6 @@ use proto::rights::{self, Rights};
 
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup, user_command};
 use crate::model::levels;
-use crate::model::names::entry::stat;
 use crate::model::upgrade::old_levels;
 
 fn create(name: &str, quota_bytes: Option<u64>) -> Change {
@@ -106,7 +105,7 @@ fn a_removed_user_leaves_their_files_and_none_of_their_access() {
     assert_eq!(["grants", "group_members", "access_keys"].map(|table| group.count(table)), [0; 3]);
     assert_eq!(group.publish(open, 100), "E_DENIED");
     group.run(Command::CreateUser(user_command("bob", false, false, Some(group.caller("root"))))).unwrap();
-    assert_eq!(stat(&group.tables, group.as_caller("ada"), &"/ada/file".parse().unwrap()).unwrap().owner, "(removed)");
+    assert_eq!(group.stat("/ada/file").unwrap().owner, "(removed)");
     assert_eq!(group.try_put("bob", "/ada/again", 1), "E_NOT_FOUND");
     group.check_accounts();
 }

@@ -16,8 +16,7 @@ use proto::tier::v1::{AddTier, SetPolicy};
 
 use crate::core::fingerprint;
 use crate::machine::fixture::TestGroup;
-use crate::model::audit::audit_log;
-use crate::model::buckets::{bucket, config, settings};
+use crate::model::buckets::{config, settings};
 
 /// A configuration that omits all other settings.
 macro_rules! only {
@@ -215,9 +214,8 @@ fn older_commands_write_the_same_rows_and_audit_records() {
     // The revision counts commits.
     old.tables.execute_batch("UPDATE bucket_settings SET revision = 1").unwrap();
     assert_eq!(old.dump(), new.dump());
-    let records = audit_log::after(&new.tables, 0, 100).unwrap().map(Result::unwrap);
     let details: Vec<_> =
-        records.filter(|it| it.path == "/lab").map(|it| format!("{} {}", it.action, it.detail)).collect();
+        new.audit().filter(|it| it.path == "/lab").map(|it| format!("{} {}", it.action, it.detail)).collect();
     let expected = [
         "bucket.create owner=bob quota=5000",
         "bucket.set audit_reads=true max_file_size=99 allowed_extensions=pdf",
@@ -282,7 +280,7 @@ fn versioning_is_only_suspended_and_object_lock_is_permanent() {
     let lock = ObjectLock { default_retention: Some(DefaultRetention { days: 1, ..Default::default() }) };
     change_s3(&mut group, "ada", Action::SetObjectLock(lock));
     assert_eq!(set(&mut group, "ada", "ada", only!(object_lock: true)), "ok");
-    let id = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id;
+    let id = group.bucket("ada").id;
     assert_eq!(settings::of_bucket(&group.tables, id).unwrap().object_lock, Some(lock));
 }
 

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use common::time::ClusterTime;
 use consensus::DivergenceContext;
 use proto::names_log::v1::command::Body as Command;
 use proto::objects::v1::change::Action;
@@ -20,7 +19,7 @@ const LIMITS: Limits = Limits { bytes_max: 4000, keep: Duration::from_secs(64) }
 const EXPIRED: &str = "E_CURSOR_EXPIRED";
 
 fn trim(group: &mut TestGroup) {
-    while let Some(command) = plan(&group.tables, LIMITS, ClusterTime::from_millis(group.now)).unwrap() {
+    while let Some(command) = plan(&group.tables, LIMITS, group.time()).unwrap() {
         group.run(Command::TrimChanges(command)).unwrap();
     }
 }
@@ -74,7 +73,7 @@ fn cursor_of_another_feed_or_timeline_is_refused() {
     let mut later = Watcher::of_owner(&mut group, "ada");
     assert_eq!(watcher.poll(&group).unwrap_err(), EXPIRED);
 
-    let divergence = DivergenceContext { first_id: 1 << 40, now: ClusterTime::from_millis(group.now) };
+    let divergence = DivergenceContext { first_id: 1 << 40, now: group.time() };
     recovery::hold_content(&group.tables, &divergence).unwrap();
     assert_eq!(later.poll(&group).unwrap_err(), EXPIRED);
 }

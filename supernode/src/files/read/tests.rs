@@ -12,7 +12,7 @@ use crate::core::page;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::core::visible::Visible;
-use crate::machine::fixture::{KEEP_MILLIS, TestGroup, WINDOW_MILLIS};
+use crate::machine::fixture::{KEEP_MILLIS, TestGroup, WINDOW_MILLIS, refusal};
 use crate::model::error::ApplyError;
 use crate::model::names::entry::{Kind, stat};
 use crate::model::names::walk::{Budget, Start, Step, Walk};
@@ -21,20 +21,13 @@ use crate::model::search::query::{Matching, Query};
 use crate::model::snapshots::snapshot::View;
 use crate::model::totals::{Total, below, installation};
 use crate::model::uploads::session;
-use crate::model::versions::resolve::resolve;
+use crate::model::versions::resolve::{resolve, resolve_moved};
 use crate::search::read::{Filter, search};
 use crate::trash;
 use crate::uploads::read::{get, prunable};
 
 fn path(text: &str) -> RemotePath {
     text.parse().unwrap()
-}
-
-fn refusal<T: std::fmt::Debug>(result: Result<T, ApplyError>) -> Refusal {
-    match result.unwrap_err() {
-        ApplyError::Refused(refusal) => refusal,
-        ApplyError::Sql(error) => panic!("{error}"),
-    }
 }
 
 type Lister = fn(&rusqlite::Connection, Caller, &Listing<'_>) -> Result<Page, ApplyError>;
@@ -188,7 +181,7 @@ fn directories_keep_metadata() {
     make("/ada/d/e", &[("dbfs.modified-nanos", "2")]);
     make("/ada/d/e", &[]);
     let kept = |at: &str| {
-        let entry = stat(&bench.tables, bench.as_caller("ada"), &path(at)).unwrap();
+        let entry = bench.stat(at).unwrap();
         entry.metadata.into_iter().map(|one| one.value).collect::<Vec<_>>()
     };
     assert_eq!(kept("/ada/d/e"), ["2"]);
@@ -344,13 +337,12 @@ fn search_filters_by_size_and_time() {
 #[test]
 fn entries_report_their_kind_and_attributes() {
     let bench = bench_with_files();
-    let caller = bench.as_caller("ada");
-    let kind = |text| stat(&bench.tables, caller, &path(text)).unwrap().kind;
+    let kind = |text| bench.stat(text).unwrap().kind;
     assert_eq!(kind("/"), Kind::Directory);
     assert_eq!(kind("/ada"), Kind::Bucket);
     assert_eq!(kind("/ada/ab"), Kind::Directory);
     assert_eq!(kind("/ada/a"), Kind::File);
-    let entry = stat(&bench.tables, caller, &path("/ada/a")).unwrap();
+    let entry = bench.stat("/ada/a").unwrap();
     let file = entry.file.unwrap();
     assert_eq!((file.size_bytes, file.cluster.as_deref(), entry.owner.as_str()), (100, Some("alpha"), "ada"));
 }
@@ -362,10 +354,7 @@ fn a_version_is_found_at_its_path_until_it_is_released() {
     let new = bench.put("ada", "/ada/x");
     let other = bench.put("ada", "/ada/y");
     let foreign = bench.put("bob", "/bob/x");
-    let ask = |bench: &TestGroup, text: &str, version: Option<VersionId>| {
-        resolve(&bench.tables, bench.as_caller("ada"), &path(text), version, Default::default())
-            .map(|found| found.version)
-    };
+    let ask = |bench: &TestGroup, text: &str, version| bench.resolve("ada", text, version).map(|found| found.version);
     assert_eq!(ask(&bench, "/ada/x", None).unwrap(), new);
     assert_eq!(ask(&bench, "/ada/x", Some(new)).unwrap(), new);
     assert_eq!(ask(&bench, "/ada/x", Some(old)).unwrap(), old);
@@ -387,15 +376,8 @@ fn a_moved_version_is_found_in_its_bucket_until_it_is_released() {
     let version = bench.put("ada", "/ada/d/x");
     let foreign = bench.put("bob", "/bob/x");
     let ask = |bench: &TestGroup, text: &str, version| {
-        crate::model::versions::resolve::resolve_moved(
-            &bench.tables,
-            bench.as_caller("ada"),
-            &path(text),
-            version,
-            false,
-            Default::default(),
-        )
-        .map(|found| found.version)
+        let caller = bench.as_caller("ada");
+        resolve_moved(&bench.tables, caller, &path(text), version, false, Default::default()).map(|found| found.version)
     };
     bench.rename("ada", "/ada/d", "/ada/e", false);
     bench.make_directory("ada", "/ada/d/x");
@@ -460,8 +442,7 @@ fn the_trash_shows_the_newest_first_and_only_to_its_owner() {
         let mut all = Vec::new();
         loop {
             let asked = trash::read::Listing { parts: false, path: &at, before, limit, rows_max: 2 };
-            let now = ClusterTime::from_millis(bench.now);
-            let page = trash::read::list(&bench.tables, bench.as_caller(user), &asked, now).unwrap();
+            let page = trash::read::list(&bench.tables, bench.as_caller(user), &asked, bench.time()).unwrap();
             assert!(page.items.len() <= limit);
             all.extend(page.items.into_iter().map(|shown| (shown.item.path, shown.size_bytes)));
             let Some(next) = page.next else {

@@ -1,6 +1,5 @@
 //! Tests sorted listings and the details of entries.
 
-use common::time::ClusterTime;
 use proto::names::v1::{EntryDetails, ListOrder};
 use proto::names_log::v1::change_access::Change;
 use proto::rights::Rights;
@@ -12,7 +11,7 @@ use crate::files::read::details::add_details;
 use crate::files::read::list::{Listing, Page};
 use crate::files::read::sorted::{Order, SORTED_ENTRIES_MAX, sorted};
 use crate::machine::fixture::{TestGroup, WINDOW_MILLIS};
-use crate::model::error::ApplyError;
+use crate::model::error::split_refusal;
 use crate::model::names::entry::stat;
 use crate::model::names::walk::Budget;
 use crate::model::upgrade::old_levels;
@@ -25,10 +24,8 @@ fn page(group: &TestGroup, user: &str, (prefix, order): (&str, Order), token: &s
     let (path, position) = (&"/ada".parse().unwrap(), page::position(token).unwrap());
     let (position, budget) = (position.as_deref(), Budget::rows(1));
     let asked = Listing { path, prefix, position, limit: 2, budget, directories: false, markers: false };
-    sorted(&group.tables, group.as_caller(user), &asked, order).map_err(|error| match error {
-        ApplyError::Refused(refusal) => refusal.code().to_owned(),
-        ApplyError::Sql(error) => panic!("{error}"),
-    })
+    let page = split_refusal(sorted(&group.tables, group.as_caller(user), &asked, order)).unwrap();
+    page.map_err(|refusal| refusal.code().to_owned())
 }
 
 fn names_of(page: &Page) -> Vec<String> {
@@ -50,7 +47,7 @@ fn names(group: &TestGroup, user: &str, prefix: &str, order: Order) -> Vec<Strin
 
 fn details(group: &TestGroup, caller: Caller, path: &str) -> EntryDetails {
     let mut entries = [stat(&group.tables, caller, &path.parse().unwrap()).unwrap()];
-    add_details(&group.tables, caller, ClusterTime::from_millis(group.now), &mut entries).unwrap();
+    add_details(&group.tables, caller, group.time(), &mut entries).unwrap();
     *entries[0].details.take().unwrap()
 }
 

@@ -8,8 +8,7 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 
 use crate::files::read::list::{Listing, recursive};
-use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup};
-use crate::model::error;
+use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup, refusal};
 use crate::model::names::walk::Budget;
 use crate::model::totals::installation;
 
@@ -269,9 +268,6 @@ fn commands_cannot_create_paths_beyond_the_length_limit() {
         limit: 1000,
         budget: Budget::rows(10_000),
     };
-    let refusal = recursive(&bench.tables, bench.as_caller("ada"), &asked).unwrap_err();
-    let error::ApplyError::Refused(refusal) = refusal else {
-        panic!("{refusal:?}");
-    };
+    let refusal = refusal(recursive(&bench.tables, bench.as_caller("ada"), &asked));
     assert!(refusal.message().contains("too long for any request"), "{refusal}");
 }

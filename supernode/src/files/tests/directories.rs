@@ -7,8 +7,6 @@ use proto::names_log::v1::reply::Body as Reply;
 
 use crate::core::visible::Visible;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
-use crate::model::apply_context;
-use crate::model::names::entry::stat;
 use crate::model::names::walk::{Budget, Start, Step, Walk};
 use crate::model::schema::ROOT;
 use crate::model::snapshots::snapshot::View;
@@ -164,15 +162,14 @@ fn directories_are_made_with_their_parents() {
     ] {
         assert_eq!(bench.make_directory("ada", path), code, "{path}");
     }
-    let entry = stat(&bench.tables, bench.as_caller("ada"), &"/ada/a/b".parse().unwrap()).unwrap();
+    let entry = bench.stat("/ada/a/b").unwrap();
     assert_eq!((entry.path.as_str(), entry.owner.as_str()), ("/ada/a/b", "ada"));
 }
 
 #[test]
 fn a_command_of_a_newer_build_stops_the_member() {
     let bench = TestGroup::new();
-    let at = apply_context::ApplyContext::new(&bench.tables, common::time::ClusterTime::default(), u64::MAX);
-    let error = crate::machine::apply::apply(at, log::Command::default()).unwrap_err();
+    let error = crate::machine::apply::apply(bench.context(), log::Command::default()).unwrap_err();
     assert!(error.to_string().contains("newer build"));
 }
 

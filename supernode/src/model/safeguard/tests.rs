@@ -2,7 +2,6 @@
 
 use Doubt::{AbsentDisk, LostSuccessor, RebuiltCluster, RecoveredSupernodes, RestoredSupernodes, SilentCluster};
 use common::ids::VersionId;
-use common::time::ClusterTime;
 use proto::buckets::v1::BucketConfig;
 use proto::loss::v1::Cause;
 use proto::names_log::v1 as log;
@@ -254,7 +253,7 @@ const PATHS_WITHOUT_GRACE: &[Path] = &[
         },
         destroy: |group, old| {
             let verdict = log::CopyVerdict { version: old.get(), intact: vec![old.get(), 900], damaged: Vec::new() };
-            let reconciler = Reconciler::new(&group.tables, ClusterTime::from_millis(group.now)).unwrap();
+            let reconciler = Reconciler::new(&group.tables, group.time()).unwrap();
             reconciler.apply_verdict(&verdict).unwrap();
         },
     },
@@ -301,7 +300,7 @@ fn no_timer_destroys_older_content_in_the_grace_period() {
 /// The ids of the items that a listing shows.
 fn trash(group: &TestGroup) -> Vec<u64> {
     let asked = Listing { path: &"/ada".parse().unwrap(), before: 1 << 62, limit: 9, rows_max: 9, parts: false };
-    let page = list(&group.tables, group.as_caller("ada"), &asked, ClusterTime::from_millis(group.now)).unwrap();
+    let page = list(&group.tables, group.as_caller("ada"), &asked, group.time()).unwrap();
     page.items.iter().map(|listed| listed.item.id).collect()
 }
 

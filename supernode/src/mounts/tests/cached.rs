@@ -15,8 +15,7 @@ const DIRECTORIES: u64 = 6;
 
 /// The context in which [`TestGroup::run`] applies a command.
 fn context(group: &TestGroup) -> ApplyContext<'_> {
-    let proposed_nanos = Some(proto::mounts::nanos(group.now));
-    ApplyContext { proposed_nanos, ..ApplyContext::new(&group.tables, group.time(), u64::MAX) }
+    ApplyContext { proposed_nanos: Some(proto::mounts::nanos(group.now)), ..group.context() }
 }
 
 /// Few names in few directories, so that the changes of a batch meet.

@@ -7,7 +7,6 @@ use proto::rights::Rights;
 use super::*;
 use crate::access::tests::shares::link;
 use crate::core::room::Room;
-use crate::model::audit::audit_log;
 use crate::model::names::walk::Budget;
 use crate::model::upgrade::old_levels;
 use crate::model::versions::version;
@@ -91,7 +90,7 @@ fn number_reaches_a_moved_directory_and_reveals_no_hidden_one() {
     assert_eq!(group.act(bob, put(target.clone(), b"x")), "ok");
     assert_eq!(group.look_up("bob", target.place.clone(), 0).unwrap().node, None);
     assert_eq!(group.unlink(bob, "/ada/secret/d/f", false), "E_DENIED");
-    let records = audit_log::after(&group.tables, 0, 100).unwrap().map(Result::unwrap).filter(|it| it.user == "bob");
+    let records = group.audit().filter(|it| it.user == "bob");
     let records: Vec<_> = records.map(|it| format!("{} {} {}", it.action, it.path, it.denied)).collect();
     assert_eq!(records, ["upload /ada/secret/d true", "upload /ada/secret/d/f false", "delete /ada/secret/d/f true"]);
     group.delete("ada", "/ada/secret", true);

@@ -9,7 +9,6 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::core::fingerprint;
-use crate::model::apply_context::ApplyContext;
 use crate::model::names::walk::Budget;
 use crate::model::versions::locate::Reading;
 use crate::model::versions::resolve::resolve;
@@ -161,9 +160,7 @@ fn uploads_stay_within_their_statements_and_pages() {
         log::Command { body: Some(Command::PutFile(small)), source: Some(Default::default()), ..Default::default() };
     meter.measure(|group| assert_eq!(group.apply(command).refusal, None)).assert_at_most("put", 52, 13);
     let upload = meter.group.open_command("ada", &format!("{DIRECTORY}/large"));
-    let open = meter.measure(|group| {
-        open_upload::precheck(ApplyContext::new(&group.tables, group.time(), u64::MAX), &upload).unwrap().unwrap();
-    });
+    let open = meter.measure(|group| _ = open_upload::precheck(group.context(), &upload).unwrap().unwrap());
     open.assert_at_most("open", 18, 0);
     let opening = meter.group.open_in_memory(upload);
     meter.measure(|group| assert_eq!(group.publish_opening(&opening), "ok")).assert_at_most("publish", 58, 12);

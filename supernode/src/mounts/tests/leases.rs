@@ -107,7 +107,7 @@ fn lease_covers_only_its_tree_and_names_its_holder_to_authorized_callers() {
     assert_eq!(by_key(&mut group, "", None, ObjectAction::DeleteBucket(Default::default())), "E_LEASED");
     assert_eq!(group.move_to(HOLDER, "/ada/up/d", "/ada/elsewhere"), "E_LEASED");
     let versions = vec![log::ExpiredVersion { key: "up/d/f".into(), version: 5, latest: true }];
-    let bucket = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id;
+    let bucket = group.bucket("ada").id;
     let revision = settings::configuration(&group.tables, bucket).unwrap().revision;
     let expiry = log::ExpireObjects { bucket_id: bucket.get(), revision, versions, ..Default::default() };
     group.run(Command::ExpireObjects(expiry.clone())).unwrap();

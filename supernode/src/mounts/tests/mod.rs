@@ -21,7 +21,6 @@ mod restores;
 mod uploads;
 
 use common::ids::DirectoryId;
-use common::time::ClusterTime;
 use proto::mounts::v1::change::Action;
 use proto::mounts::v1::{Inode, LockMode, Node, Outcome, Pair, Place, Step, Target};
 use proto::mounts::{CHOSEN_NUMBER_MIN, ROOT_NUMBER, v1 as wire};
@@ -34,7 +33,7 @@ use rusqlite::Connection;
 
 use super::read::nodes;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
-use crate::model::error::ApplyError;
+use crate::model::error::{ApplyError, split_refusal};
 use crate::model::mounts::{lock, read_lock, registration};
 use crate::model::names::{file_name, inode};
 use crate::model::versions::version;
@@ -49,11 +48,7 @@ const SHARED: Writer<'_> = ("ada", 1, false);
 const HOLDER: Writer<'_> = ("ada", 2, true);
 
 fn code<T>(result: Result<T, ApplyError>) -> String {
-    match result {
-        Ok(_) => "ok".to_owned(),
-        Err(ApplyError::Refused(why)) => why.code().to_owned(),
-        Err(ApplyError::Sql(error)) => panic!("{error}"),
-    }
+    split_refusal(result).unwrap().map_or_else(|why| why.code().to_owned(), |_| "ok".to_owned())
 }
 
 fn pairs(all: &[(&str, &str)]) -> Vec<Pair> {
@@ -70,10 +65,6 @@ fn put(target: Target, content: &[u8]) -> Action {
 }
 
 impl TestGroup {
-    fn time(&self) -> ClusterTime {
-        ClusterTime::from_millis(self.now)
-    }
-
     fn look_up(&self, user: &str, place: Option<Place>, own: u64) -> Result<wire::LookupReply, ApplyError> {
         let request = wire::LookupRequest {
             place,

@@ -4,7 +4,6 @@ use common::ids::UploadId;
 use proto::objects::v1::Write;
 
 use super::*;
-use crate::model::audit::audit_log;
 use crate::model::clusters::backlog;
 use crate::replication::tests::World;
 use crate::uploads::read;
@@ -45,7 +44,7 @@ fn version_is_published_and_audited_at_its_latest_target() {
     assert_eq!(group.publish(id, 100), "ok");
     assert_eq!((group.inode("/ada/e/f").number, group.entry("/ada/e/f").metadata.len()), (CHOSEN + 1, 1));
     assert_eq!(read::get(&group.tables, group.as_caller("ada"), id).unwrap().entry.unwrap().path, "/ada/e/f");
-    assert_eq!(audit_log::after(&group.tables, 0, 100).unwrap().last().unwrap().unwrap().path, "/ada/e/f");
+    assert_eq!(group.audit().last().unwrap().path, "/ada/e/f");
     assert_eq!(group.open_with(first), Ok(id));
     assert_eq!(group.act(SHARED, set), "E_UPLOAD_NOT_FOUND");
 }

@@ -11,7 +11,6 @@ use proto::rights::Rights;
 use super::objects::{change, copy, versioned};
 use crate::core::attributes::DAY_MILLIS;
 use crate::machine::fixture::TestGroup;
-use crate::model::buckets::bucket;
 use crate::model::levels;
 use crate::model::names::past_imports;
 use crate::model::upgrade::migrations;
@@ -267,7 +266,7 @@ fn upgrade_remembers_earlier_imports_even_if_moved_or_deleted() {
     group.expire(1);
     assert!(!past_imports::is_scanning(&group.tables).unwrap());
 
-    let bucket = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id;
+    let bucket = group.bucket("ada").id;
     let was_imported =
         |key: &str, id: &str| past_imports::contains(&group.tables, bucket, key, &origin(id, 5, NewerThan(0))).unwrap();
     for id in ["a", "b", "C", "d"] {
@@ -292,7 +291,7 @@ fn imports_of_older_tables_are_carried_to_another_installation_by_an_administrat
     for invalid in [vec![0; 17], digest.repeat(1025)] {
         assert_eq!(target.change_object("root", remember(invalid)).unwrap_err(), "E_INVALID");
     }
-    let bucket = bucket::by_name(&target.tables, "ada").unwrap().unwrap().id;
+    let bucket = target.bucket("ada").id;
     assert!(!past_imports::contains(&target.tables, bucket, "k", &imported).unwrap());
     target.change_object("root", remember(digest)).unwrap();
     assert!(past_imports::contains(&target.tables, bucket, "k", &imported).unwrap());

@@ -61,13 +61,7 @@ impl TestGroup {
     }
 
     pub(crate) fn read(&self, path: &str, version: Option<u64>) -> Option<Vec<u8>> {
-        let found = resolve(
-            &self.tables,
-            self.as_caller("ada"),
-            &path.parse().unwrap(),
-            version.map(VersionId::new),
-            Default::default(),
-        );
+        let found = self.resolve("ada", path, version.map(VersionId::new));
         if let ContentLocation::Names(content) = found.ok()?.content.holder { Some(content) } else { None }
     }
 
@@ -85,13 +79,12 @@ impl TestGroup {
 
     /// Applies the history limits and lifecycle rules of the bucket `ada` once, as the leader would.
     pub(crate) fn apply_limits(&mut self) {
-        let id = bucket::by_name(&self.tables, "ada").unwrap().unwrap().id;
+        let id = self.bucket("ada").id;
         let found = settings::configuration(&self.tables, id).unwrap();
         let mut next = Some(Scan::new(id, Policy::new(found.settings.0.history_limits, found.rules.0.lifecycle)));
         while let Some(scan) = next {
             let expired;
-            (expired, next) =
-                scan.step(&self.tables, common::time::ClusterTime::from_millis(self.now), self.now).unwrap();
+            (expired, next) = scan.step(&self.tables, self.time(), self.now).unwrap();
             let command = log::ExpireObjects { revision: found.revision, trash_keep_millis: KEEP_MILLIS, ..expired };
             self.run(Command::ExpireObjects(command)).unwrap();
         }
@@ -117,8 +110,7 @@ fn shared_content_is_released_only_with_its_last_copy() {
     group.change_object("ada", copy("/ada/one", "/ada/two")).unwrap();
     assert_eq!(group.user("ada").used_bytes, 300);
     for (path, used, releases) in [("/ada/source", 200, 0), ("/ada/one", 100, 0), ("/ada/two", 0, 1)] {
-        let readable =
-            resolve(&group.tables, group.as_caller("ada"), &path.parse().unwrap(), None, Default::default()).unwrap();
+        let readable = group.resolve("ada", path, None).unwrap();
         assert!(matches!(readable.content.holder, ContentLocation::Clusters(sources) if sources.len() == 1));
         assert_eq!(group.delete("ada", path, false), "ok");
         group.empty_trash_fully();
@@ -148,15 +140,9 @@ fn completing_keeps_the_chosen_parts_and_releases_the_others() {
     group.empty_trash_fully();
     assert_eq!((group.user("ada").used_bytes, group.count("outbox")), (PART_BYTES_MIN + 7, 2));
 
-    let part_at = |offset| {
-        resolve(
-            &group.tables,
-            group.as_caller("ada"),
-            &"/ada/big".parse().unwrap(),
-            None,
-            Reading { offset, ..Reading::default() },
-        )
-    };
+    let path = "/ada/big".parse().unwrap();
+    let part_at =
+        |offset| resolve(&group.tables, group.as_caller("ada"), &path, None, Reading { offset, ..Reading::default() });
     assert!(part_at(None).is_err(), "a client that cannot read parts must not get the first one");
     for (offset, blob) in [(0, first), (PART_BYTES_MIN - 1, first), (PART_BYTES_MIN, last), (u64::MAX, last)] {
         assert_eq!(part_at(Some(offset)).unwrap().content.part.unwrap().blob.get(), blob);

@@ -5,14 +5,12 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{Attributes, Pair, Unit, VersioningState};
-use proto::objects::{alias, path_of_key, v1 as wire};
+use proto::objects::{alias, v1 as wire};
 
 use super::objects::change;
 use crate::files::read::list::{Listing, recursive};
 use crate::machine::fixture::TestGroup;
-use crate::model::counter;
 use crate::model::names::below::KEYS_MAX;
-use crate::model::names::entry::stat;
 use crate::model::names::walk::Budget;
 use crate::model::upgrade::old_levels;
 use crate::objects::read::list;
@@ -34,9 +32,9 @@ fn versioned() -> TestGroup {
 /// Each version as `KEY=CONTENT`, and each delete marker as `KEY deleted`.
 fn objects(group: &TestGroup) -> Vec<String> {
     group.check_accounts();
-    let request = wire::ListObjectsRequest { bucket: "ada".into(), limit: 1000, versions: true, ..Default::default() };
-    let listed = list::objects(&group.tables, group.as_caller("ada"), &request).unwrap().0.into_iter();
-    listed
+    group
+        .versions("ada")
+        .into_iter()
         .map(|it| match group.read(&it.entry.path, Some(it.version.get())) {
             Some(content) => format!("{}={}", it.key, String::from_utf8(content).unwrap()),
             None => format!("{} deleted", it.key),
@@ -56,10 +54,6 @@ fn aliased(directory: &str, rest: &str) -> String {
 
 fn delete_key(group: &mut TestGroup, key: &str) {
     group.change_object("ada", change(key, None, Action::Delete(Unit {}))).unwrap();
-}
-
-fn newest_trash(group: &TestGroup) -> u64 {
-    counter::TRASH.get(&group.tables).unwrap()
 }
 
 #[test]
@@ -83,7 +77,7 @@ fn trash_restores_keys_in_any_order() {
             let mut group = with_keys(TestGroup::new(), &order);
             let mut items = order.map(|key| {
                 delete_key(&mut group, key);
-                newest_trash(&group)
+                group.newest_trash()
             });
             items.sort_by_key(|id| if is_reversed { u64::MAX - id } else { *id });
             assert_eq!(items.map(|id| restore(&mut group, id, "", "")), ["ok"; 3]);
@@ -93,7 +87,7 @@ fn trash_restores_keys_in_any_order() {
     for part in [aliased("d", "k"), aliased("d", "/b"), "/ada/d/k".to_owned()] {
         let mut group = with_keys(TestGroup::new(), &["d//b", "d/k", "d/k/x"]);
         assert_eq!(group.delete("ada", "/ada/d", true), "ok");
-        let id = newest_trash(&group);
+        let id = group.newest_trash();
         assert_eq!([part.as_str(), ""].map(|part| restore(&mut group, id, part, "")), ["ok"; 2], "{part}");
         assert_eq!(objects(&group), all, "{part}");
     }
@@ -104,7 +98,7 @@ fn file_gets_its_name_when_the_directory_leaves_and_an_upload_replaces_it() {
     let mut group = with_keys(TestGroup::new(), &["d/k", "d/k/x"]);
     assert_eq!(group.delete("ada", "/ada/d/k", true), "ok");
     assert_eq!(paths(&group), ["/ada/d", "/ada/d/k"]);
-    let id = newest_trash(&group);
+    let id = group.newest_trash();
     assert_eq!(restore(&mut group, id, "", ""), "ok");
     assert_eq!(group.rename("ada", "/ada/d/k", "/ada/moved", false), "ok");
     group.put_small("ada", "/ada/d/k", b"new");
@@ -117,7 +111,7 @@ fn migration_keeps_earlier_keys_and_empty_directories() {
     assert_eq!([group.make_directory("ada", "/ada/kept"), group.delete("ada", "/ada/d/k", true)], ["ok"; 2]);
     delete_key(&mut group, "d//b");
     group.migrate(old_levels::STABLE_KEYS);
-    let id = newest_trash(&group);
+    let id = group.newest_trash();
     assert_eq!(restore(&mut group, id, "", ""), "ok");
     group.put_small("ada", "/ada/d/k", b"new");
     group.put_key("ada", "kept/x", b"x").unwrap();
@@ -169,7 +163,7 @@ fn moved_key_keeps_its_last_version_below_a_delete_marker() {
         assert_eq!(group.rename("ada", from, to, false), "ok");
         assert_eq!(objects(&group), ["dir/doc deleted", "dir/doc=3", "dir/doc=2", "dir/doc=1", "new/doc=3"]);
         assert_eq!(group.read("/ada/dir/doc", Some(ids[2])), Some(b"3".to_vec()));
-        let moved = stat(&group.tables, group.as_caller("ada"), &"/ada/new/doc".parse().unwrap()).unwrap();
+        let moved = group.stat("/ada/new/doc").unwrap();
         assert_eq!(moved.modified_wall_millis, written);
     }
 }
@@ -232,7 +226,7 @@ fn update_keeps_attributes_and_drops_what_describes_the_old_content() {
     };
     // The file has changed after the client hashed it in the second case. An earlier client sends the third.
     for (write, md5) in [(Some(update(b"new")), Some(&b"new"[..])), (Some(update(b"other")), Some(b"")), (None, None)] {
-        let (mut group, path) = (TestGroup::new(), path_of_key("ada", "f").unwrap());
+        let mut group = TestGroup::new();
         let first = wire::Write { key: "f".into(), attributes: Some(stored.clone()), ..Default::default() };
         let mut put = |content: &[u8], write, if_present| {
             let mut command = group.put_command("ada", "/ada/f", content);
@@ -240,7 +234,7 @@ fn update_keeps_attributes_and_drops_what_describes_the_old_content() {
             (upload.metadata, upload.write) = (old.clone(), write);
             upload.condition = Some(log::Condition { if_present, ..Default::default() });
             assert_eq!(group.code(Command::PutFile(command)), "ok");
-            stat(&group.tables, group.as_caller("ada"), &path).unwrap()
+            group.stat("/ada/f").unwrap()
         };
         assert_eq!(put(b"old", Some(first), false).metadata[4..], entries(&[(MODIFIED_NANOS, "5000000000")]));
         let entry = put(b"new", write, true);
@@ -289,7 +283,7 @@ fn versioned_file_and_directory_of_one_name_are_restored_in_any_order() {
             group.change_object("ada", delete).unwrap();
             group.put_small("ada", &format!("/ada/{second}"), b"second");
             if source == "trash" {
-                let item = newest_trash(&group);
+                let item = group.newest_trash();
                 assert_eq!(restore(&mut group, item, "", ""), "ok");
             } else {
                 restore_version(&mut group, &path, id).unwrap();

@@ -93,7 +93,7 @@ fn leader_can_tell_which_commands_would_release_a_copy_during_an_upgrade() {
     let (mut world, id) = replicated_file(TestGroup::at_level(levels::PREVIOUS_LEVEL));
     let withheld = |world: &World| {
         let tables = &world.group.tables;
-        let reconciler = Reconciler::new(tables, ClusterTime::from_millis(world.group.now)).unwrap();
+        let reconciler = Reconciler::new(tables, world.group.time()).unwrap();
         let file = StoredFile::find(tables, id).unwrap().unwrap();
         [scan::releases_unread(tables, &reconciler, 10).unwrap(), file.copy_releases_unread(tables, number(2)).unwrap()]
     };

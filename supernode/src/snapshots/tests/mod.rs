@@ -4,7 +4,6 @@ mod model;
 mod rules;
 pub(crate) mod tables;
 
-use common::time::ClusterTime;
 use proto::buckets::v1 as wire;
 use proto::buckets::v1::change_snapshot_request::Action;
 use proto::names_log::v1 as log;
@@ -52,7 +51,7 @@ impl TestGroup {
 
     /// Does one step of the background loop, and returns whether more work is ready.
     fn maintain_once(&mut self) -> bool {
-        let due = read::buckets_with_work(&self.tables, ClusterTime::from_millis(self.now), self.now).unwrap();
+        let due = read::buckets_with_work(&self.tables, self.time(), self.now).unwrap();
         due.first().is_some_and(|bucket| {
             let command = log::MaintainSnapshots {
                 bucket_id: bucket.get(),
@@ -68,7 +67,7 @@ impl TestGroup {
     }
 
     pub(crate) fn snapshots(&self) -> wire::ListSnapshotsReply {
-        read::list(&self.tables, self.as_caller("ada"), "ada", (ClusterTime::from_millis(self.now), self.now)).unwrap()
+        read::list(&self.tables, self.as_caller("ada"), "ada", (self.time(), self.now)).unwrap()
     }
 
     pub(crate) fn differences(&self, from: &str, to: &str, path: &str) -> Vec<wire::Difference> {

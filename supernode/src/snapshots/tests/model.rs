@@ -19,7 +19,6 @@ use crate::files::read::details::add_details;
 use crate::files::read::list::{self, Listing, Page};
 use crate::files::read::sorted::{Order, sorted};
 use crate::machine::fixture::TestGroup;
-use crate::model::counter;
 use crate::model::names::entry::{self, Entry};
 use crate::model::names::walk::Budget;
 use crate::mounts::read::nodes;
@@ -198,7 +197,7 @@ fn apply(group: &mut TestGroup, taken: &mut Vec<(String, Observation)>, number: 
         Step::Move(from, to) => drop(group.rename("ada", &from, &to, true)),
         Step::Delete(path) => drop(group.delete("ada", &path, true)),
         Step::Undelete(back) => {
-            let trash_id = counter::TRASH.get(&group.tables).unwrap().saturating_sub(back as u64 % 3);
+            let trash_id = group.newest_trash().saturating_sub(back as u64 % 3);
             let caller = Some(group.caller("ada"));
             group.code(Command::RestoreTrash(log::RestoreTrash { caller, trash_id, ..Default::default() }));
         }

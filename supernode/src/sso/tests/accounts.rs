@@ -10,7 +10,6 @@ use proto::rights::GROUPS_PER_USER_MAX;
 use crate::core::user_name;
 use crate::machine::fixture::{TestGroup, user_command};
 use crate::model::access::{group, user};
-use crate::model::audit::audit_log;
 
 /// A login with a token that no earlier login has used. It is as release 0.2.0 proposes it, without transliteration.
 fn login(bench: &mut TestGroup, subject: &str, name: &str, groups: &[&str]) -> log::SsoLogin {
@@ -114,7 +113,7 @@ fn groups_beyond_the_limit_are_audited_and_do_not_prevent_the_login() {
     let many: Vec<String> = (0..300).map(|number| format!("g{number}")).chain(["known".to_owned()]).collect();
     let groups = groups_after_login(&mut bench, "eve", &Vec::from_iter(many.iter().map(String::as_str)));
     assert_eq!((groups.len() as u64, groups[0].as_str()), (GROUPS_PER_USER_MAX, "known"));
-    let last = audit_log::after(&bench.tables, 0, 1000).unwrap().last().unwrap().unwrap();
+    let last = bench.audit().last().unwrap();
     assert_eq!([last.action, last.detail], ["group.limit", "ignored=45 first=\"g255\""]);
 }
 
@@ -177,7 +176,7 @@ fn relink_needs_an_administrator_and_disables_only_the_named_account() {
     for _ in 0..2 {
         assert_eq!(bench.change("root", relink("eve", "new", "eve-2")), "ok");
     }
-    let last = audit_log::after(&bench.tables, 0, 1000).unwrap().last().unwrap().unwrap();
+    let last = bench.audit().last().unwrap();
     assert_eq!([last.action, last.detail], ["user.relink", "issuer=https://id.example subject=\"new\" replace=eve-2"]);
     assert!(before.iter().all(|old| bench.user(&old.name).token_generation == old.token_generation + 1));
     assert!(!bench.user("eve-2").enabled);

@@ -1,6 +1,5 @@
 //! The undo window of dropped stores.
 
-use common::time::ClusterTime;
 use consensus::{RebuildContext, Timeline};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
@@ -36,8 +35,7 @@ fn expires_after(group: &mut TestGroup, millis: u64) -> bool {
 }
 
 fn rebuild_supernodes(group: &mut TestGroup) {
-    let at =
-        RebuildContext { timeline: Timeline::new(5000), now: ClusterTime::from_millis(group.now), from_backup: true };
+    let at = RebuildContext { timeline: Timeline::new(5000), now: group.time(), from_backup: true };
     recovery::start_timeline(&group.tables, &at).unwrap();
 }
 

@@ -1,6 +1,5 @@
 //! Compares each forecast with what the write then does.
 
-use common::time::ClusterTime;
 use proto::buckets::v1::BucketConfig;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -24,7 +23,7 @@ fn replacing(bytes: u64) -> ForecastRequest {
 
 /// Returns the fate, or the code of the refusal.
 fn ask(group: &TestGroup, user: &str, request: &ForecastRequest, entries_max: u64) -> Result<Fate, String> {
-    let at = ApplyContext::new(&group.tables, ClusterTime::from_millis(group.now), entries_max);
+    let at = ApplyContext::new(&group.tables, group.time(), entries_max);
     let timing = Timing { trash_keep_millis: KEEP_MILLIS, ..Timing::default() };
     let found = find(Author { at, caller: group.as_caller(user), timing }, request);
     split_refusal(found).unwrap().map_err(|refusal| refusal.code().to_owned())

@@ -1,6 +1,5 @@
 //! Tests the trash period of a bucket, and purging the trash to stay within a quota.
 
-use common::time::ClusterTime;
 use proto::buckets::v1::BucketConfig;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -12,8 +11,6 @@ use raft_server::row::{self, sql};
 
 use super::trash_parts::restore;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
-use crate::model::audit::audit_log;
-use crate::model::buckets::bucket;
 use crate::model::levels;
 use crate::model::upgrade::old_levels;
 
@@ -45,12 +42,12 @@ fn put_and_delete(group: &mut TestGroup, path: &str, size: usize) {
 /// The items that can be restored, oldest first.
 pub(super) fn trash(group: &TestGroup) -> Vec<String> {
     let query = "SELECT path FROM trash WHERE path != '' AND due_millis > ?1 ORDER BY trash_id";
-    row::all(&group.tables, query, [sql(ClusterTime::from_millis(group.now))]).unwrap()
+    row::all(&group.tables, query, [sql(group.time())]).unwrap()
 }
 
 fn purges(group: &TestGroup) -> Vec<String> {
-    let records = audit_log::after(&group.tables, 0, 1000).unwrap().map(Result::unwrap);
-    records.filter(|it| it.action == "trash.purge").map(|it| format!("{} {} {}", it.user, it.path, it.detail)).collect()
+    let purges = group.audit().filter(|it| it.action == "trash.purge");
+    purges.map(|it| format!("{} {} {}", it.user, it.path, it.detail)).collect()
 }
 
 fn refusal(group: &mut TestGroup, user: &str, path: &str, size: usize) -> String {
@@ -133,7 +130,7 @@ fn purge_for_the_disks_frees_what_is_asked_from_one_bucket_unless_it_is_strict()
     group.delete("bob", "/bob/other", false);
     ["a", "b", "c"].iter().for_each(|name| put_and_delete(&mut group, &format!("/ada/{name}"), 100));
     let purge = |group: &mut TestGroup, bytes| {
-        let bucket_id = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id.get();
+        let bucket_id = group.bucket("ada").id.get();
         let purge = Some(log::PurgeForDisks { bucket_id, bytes, ..Default::default() });
         let Ok(Reply::Worked(worked)) =
             group.run(Command::ExpireTrash(log::ExpireTrash { limit: 10, purge, ..Default::default() }))

@@ -1,7 +1,6 @@
 //! Tests listing, restoring and purging individual files and subdirectories of a deleted directory.
 
 use common::path::RemotePath;
-use common::time::ClusterTime;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 
@@ -100,7 +99,7 @@ fn a_purged_part_is_released_and_the_rest_stays() {
 #[test]
 fn parts_are_listed_only_for_their_owner() {
     let group = with_deleted_tree();
-    let now = ClusterTime::from_millis(group.now);
+    let now = group.time();
     let path: RemotePath = "/ada/t/u".parse().unwrap();
     let listed = |parts| {
         let asked = Listing { path: &path, before: 100, limit: 10, rows_max: 10, parts };

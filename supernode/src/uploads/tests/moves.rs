@@ -9,7 +9,6 @@ use proto::names_log::v1::reply::Body as Reply;
 use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup};
 use crate::model::clusters::cluster;
 use crate::model::versions::locate::ContentLocation;
-use crate::model::versions::resolve::resolve;
 use crate::model::versions::version;
 
 const LEASE_MILLIS: u64 = 500;
@@ -36,8 +35,7 @@ fn finish(bench: &mut TestGroup, begun: &log::Move, content: &[u8]) -> String {
 
 /// Returns the version at `path` and, if its content has moved to a cluster, the version id used there.
 fn find(bench: &TestGroup, path: &str) -> (VersionId, Option<u64>) {
-    let found =
-        resolve(&bench.tables, bench.as_caller("ada"), &path.parse().unwrap(), None, Default::default()).unwrap();
+    let found = bench.resolve("ada", path, None).unwrap();
     match found.content.holder {
         ContentLocation::Clusters(sources) => (found.version, Some(sources[0].stored_as.get())),
         ContentLocation::Unfolded(_) => panic!("the file has patches"),

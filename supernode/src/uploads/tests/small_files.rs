@@ -10,18 +10,7 @@ use crate::machine::fixture::{KEEP_MILLIS, TestGroup, WINDOW_MILLIS};
 use crate::model::counter;
 use crate::model::uploads::session;
 use crate::model::versions::locate::ContentLocation;
-use crate::model::versions::resolve::resolve;
 use crate::model::versions::{content, version};
-
-fn read(bench: &TestGroup, path: &str) -> Option<Vec<u8>> {
-    let found =
-        resolve(&bench.tables, bench.as_caller("ada"), &path.parse().unwrap(), None, Default::default()).ok()?;
-    match found.content.holder {
-        ContentLocation::Names(content) => Some(content),
-        ContentLocation::Clusters(_) => None,
-        ContentLocation::Unfolded(_) => panic!("the file has patches"),
-    }
-}
 
 fn in_trash(bench: &TestGroup, id: VersionId) -> Vec<u8> {
     let row = version::by_id(&bench.tables, id).unwrap().unwrap();
@@ -37,16 +26,16 @@ fn put(bench: &mut TestGroup, command: &log::PutFile) -> String {
 fn inline_files_are_stored_read_replaced_restored_and_released() {
     let mut bench = TestGroup::new();
     let old = bench.put_small("ada", "/ada/dir/f", b"old");
-    assert_eq!(read(&bench, "/ada/dir/f").unwrap(), b"old");
+    assert_eq!(bench.read("/ada/dir/f", None).unwrap(), b"old");
     let new = bench.put_small("ada", "/ada/dir/f", b"newer");
-    assert_eq!(read(&bench, "/ada/dir/f").unwrap(), b"newer");
+    assert_eq!(bench.read("/ada/dir/f", None).unwrap(), b"newer");
     assert_eq!(in_trash(&bench, old), b"old");
     bench.check_accounts();
     // A file in a cluster replaces the inline file, and vice versa.
     bench.put("ada", "/ada/dir/f");
-    assert_eq!(read(&bench, "/ada/dir/f"), None);
+    assert!(matches!(bench.resolve("ada", "/ada/dir/f", None).unwrap().content.holder, ContentLocation::Clusters(_)));
     bench.put_small("ada", "/ada/dir/f", b"");
-    assert_eq!(read(&bench, "/ada/dir/f").unwrap(), b"");
+    assert_eq!(bench.read("/ada/dir/f", None).unwrap(), b"");
     bench.check_accounts();
     assert_eq!(bench.delete("ada", "/ada/dir", true), "ok");
     bench.now += KEEP_MILLIS;

@@ -1,24 +1,17 @@
 //! The waiting events, while rules are edited, feeds are trimmed and the group is rebuilt.
 
-use common::ids::BucketId;
-use common::time::ClusterTime;
 use consensus::{RebuildContext, Timeline};
 use proto::webhooks::v1::{Resume, WebhookStatus};
 
 use super::*;
 use crate::model::backups::recovery;
-use crate::model::buckets::bucket;
 use crate::model::webhooks::rules::PERIODS_MAX;
 use crate::model::webhooks::{subscription, webhook};
 use crate::webhooks::page::Page;
 use crate::webhooks::status;
 
-fn bucket_id(group: &TestGroup) -> BucketId {
-    bucket::by_name(&group.tables, "ada").unwrap().unwrap().id
-}
-
 fn next_page(group: &TestGroup) -> Option<Page> {
-    Page::read(&group.tables, &webhook::all(&group.tables).unwrap()[0], bucket_id(group)).unwrap()
+    Page::read(&group.tables, &webhook::all(&group.tables).unwrap()[0], group.bucket("ada").id).unwrap()
 }
 
 fn commit(group: &mut TestGroup, page: &Page) {
@@ -33,7 +26,7 @@ fn deliver(group: &mut TestGroup) -> Vec<String> {
 }
 
 fn trim_all(group: &mut TestGroup) {
-    let command = log::TrimChanges { bucket_id: bucket_id(group).get(), through: raft_server::row::NUMBER_MAX };
+    let command = log::TrimChanges { bucket_id: group.bucket("ada").id.get(), through: raft_server::row::NUMBER_MAX };
     group.run(Command::TrimChanges(command)).unwrap();
 }
 
@@ -42,7 +35,7 @@ fn resume(group: &mut TestGroup, discard_backlog: bool) {
 }
 
 fn shown(group: &TestGroup) -> WebhookStatus {
-    status::of_tables(&group.tables, ClusterTime::from_millis(group.now)).unwrap().remove(0)
+    status::of_tables(&group.tables, group.time()).unwrap().remove(0)
 }
 
 /// The event of the key `first` waits.
@@ -59,7 +52,7 @@ fn webhook_is_behind_only_while_changes_wait() {
     let mut group = group_with_backlog();
     group.now += 700;
     assert_eq!(shown(&group).lag_millis, 700);
-    assert_eq!(subscription::behind(&group.tables, "hook").unwrap(), [bucket_id(&group)]);
+    assert_eq!(subscription::behind(&group.tables, "hook").unwrap(), [group.bucket("ada").id]);
     assert_eq!(deliver(&mut group), ["first"]);
     assert_eq!(shown(&group).lag_millis, 0);
     assert!(subscription::behind(&group.tables, "hook").unwrap().is_empty());
@@ -122,7 +115,7 @@ fn late_commit_does_not_bring_back_a_discarded_backlog() {
 #[test]
 fn rebuilt_group_keeps_the_backlog_but_sends_nothing_until_resume() {
     let mut group = group_with_backlog();
-    let now = ClusterTime::from_millis(group.now);
+    let now = group.time();
     let at = RebuildContext { timeline: Timeline::new(5000), now, from_backup: true };
     recovery::start_timeline(&group.tables, &at).unwrap();
     change(&mut group, "root", "hook", Action::Add(Add { replace: true, ..add() })).unwrap();

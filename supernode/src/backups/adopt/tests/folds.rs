@@ -24,7 +24,7 @@ fn backup() -> Backup {
 
 /// Appends to `/ada/log`, and keeps its version `current` in the trash.
 fn append(group: &mut TestGroup, current: VersionId, text: &'static str) -> VersionId {
-    let top = bucket::by_name(&group.tables, "ada").unwrap().unwrap().directory;
+    let top = group.bucket("ada").directory;
     let place =
         mounts::Place { directory: inode::of_directory(&group.tables, top).unwrap().number, name: "log".into() };
     let inode = inode::of_version(&version::referenced(&group.tables, current).unwrap());

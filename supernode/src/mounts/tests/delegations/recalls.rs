@@ -29,7 +29,7 @@ fn every_writer_recalls_and_succeeds_after_the_return() {
 fn lifecycle_rule_recalls() {
     let mut group = delegated(Read);
     let versions = vec![log::ExpiredVersion { key: "up/d/f".into(), version: 5, latest: true }];
-    let bucket = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id;
+    let bucket = group.bucket("ada").id;
     let revision = settings::configuration(&group.tables, bucket).unwrap().revision;
     let expiry = log::ExpireObjects { bucket_id: bucket.get(), revision, versions, ..Default::default() };
     assert_eq!(group.code(Command::ExpireObjects(expiry)), "E_BUSY");
@@ -43,7 +43,7 @@ fn scheduled_snapshot_recalls_as_a_reader_and_a_restore_as_a_writer() {
     assert_eq!(group.configure_ada(proto::buckets::v1::BucketConfig { snapshots, ..Default::default() }), "ok");
     assert_eq!(group.take_snapshot(), "ok");
     assert!(group.delegate(DELEGATE, ROOT, Create).is_some());
-    let bucket_id = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id.get();
+    let bucket_id = group.bucket("ada").id.get();
     let maintenance = log::MaintainSnapshots { bucket_id, wall_millis: 1 << 40, ..Default::default() };
     assert_eq!(group.code(Command::MaintainSnapshots(maintenance)), "E_BUSY");
     assert_eq!(group.allowed(DELEGATE), [Read]);
@@ -193,7 +193,7 @@ fn change_at_another_name_of_a_file_recalls() {
         |it| it.link(SHARED, "/ada/e/g", "/ada/e/i"),
         |it| it.move_to(SHARED, "/ada/e/h", "/ada/e/i"),
         |it| it.delete("ada", "/ada/e", true),
-        |it| restore(it, crate::model::counter::TRASH.get(&it.tables).unwrap(), "", ""),
+        |it| restore(it, it.newest_trash(), "", ""),
         |it| it.delete("ada", "/ada/e/g", false),
     ];
     for (at, change) in changes.into_iter().enumerate() {

@@ -3,7 +3,6 @@
 use proto::objects::v1::Write;
 
 use super::*;
-use crate::model::apply_context::ApplyContext;
 use crate::uploads::apply::mount_upload;
 
 #[test]
@@ -83,7 +82,7 @@ fn rights_and_leases_count_at_the_new_name() {
     assert_eq!(write(&mut group), ["E_LEASED"; 3]);
     let asked =
         wire::MountWrite { target: Some(group.target("/ada/d/f", CHOSEN)), in_place: true, ..Default::default() };
-    let at = ApplyContext::new(&group.tables, group.time(), u64::MAX);
+    let at = group.context();
     let limits = mount_upload::size_limits(at, group.as_caller("bob"), group.place("/ada/d/f").as_ref(), &asked, 0);
     assert_eq!(code(limits), "E_LEASED");
 }

@@ -13,7 +13,6 @@ use super::*;
 use crate::core::pressure::{Pressure, Writers};
 use crate::core::room::tests::{Disk, POLICY, report};
 use crate::core::room::{Offer, Redundancy, Room};
-use crate::model::buckets::bucket;
 use crate::model::clusters::cluster;
 use crate::space::view::Rows;
 
@@ -81,7 +80,7 @@ impl Week {
         self.blobs.insert(id, blob);
         let command = self.site.group.publish_command(id.upload(), bytes);
         assert_eq!(self.site.group.run_publish(log::Publish { trash_keep_millis: WEEK_MILLIS, ..command }), "ok");
-        let bucket = bucket::by_name(&self.site.group.tables, "ada").unwrap().unwrap().id;
+        let bucket = self.site.group.bucket("ada").id;
         let writers = Writers { bucket, scope: Some(String::new()) };
         self.pressure.record_write(writers, bytes, Some(self.room()), self.instant());
     }

@@ -73,7 +73,7 @@ fn writer_without_the_right_delete_is_refused_and_reported() {
     put_and_delete(&mut group, "/ada/in/precious", 100);
     group.grant("ada", "/ada", "bob", Rights::WRITE.union(Rights::READ));
     let key = group.create_key("ada", "/ada", Rights::WRITE).unwrap();
-    let bucket = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id.get();
+    let bucket = group.bucket("ada").id.get();
     for writer in [group.upload_link("/ada/in"), key, "bob".to_owned()] {
         let body = Some(Command::PutFile(group.put_command(&writer, "/ada/in/new", b"x")));
         let reply = group.apply(log::Command { body, ..Default::default() });

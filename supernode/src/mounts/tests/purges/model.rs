@@ -107,7 +107,7 @@ impl World {
     }
 
     fn current(&self, path: &str) -> Option<VersionId> {
-        let bucket = bucket::by_name(&self.group.tables, bucket_of(path)).unwrap().unwrap();
+        let bucket = self.group.bucket(bucket_of(path));
         match tree::lookup(&self.group.tables, &bucket, &path.parse().unwrap()).unwrap() {
             PathLookup::File { version, .. } => Some(version),
             _ => None,
@@ -115,7 +115,7 @@ impl World {
     }
 
     fn used_bytes(&self, path: &str) -> u64 {
-        let bucket = bucket::by_name(&self.group.tables, bucket_of(path)).unwrap().unwrap();
+        let bucket = self.group.bucket(bucket_of(path));
         bucket::details(&self.group.tables, bucket.id).unwrap().unwrap().used_bytes
     }
 

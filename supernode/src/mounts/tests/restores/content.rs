@@ -121,7 +121,7 @@ fn restore_reports_a_file_that_has_left_the_trash() {
 
 /// Purges the oldest item of the trash, which must be `sub/f`.
 fn purge_file(group: &mut TestGroup) {
-    let bucket_id = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id.get();
+    let bucket_id = group.bucket("ada").id.get();
     let purge = Some(log::PurgeForDisks { bucket_id, bytes: 1, ..Default::default() });
     assert!(group.item("/ada/home/sub/f").is_some());
     group.run(Command::ExpireTrash(log::ExpireTrash { limit: 100, purge, ..Default::default() })).unwrap();
@@ -178,7 +178,7 @@ fn restore_reports_a_file_that_was_purged_between_its_steps() {
 
 /// Removes an earlier version of `sub/f`, as a limit on the history does.
 fn expire_version(group: &mut TestGroup, version: u64) {
-    let bucket = bucket::by_name(&group.tables, "ada").unwrap().unwrap().id;
+    let bucket = group.bucket("ada").id;
     let expiry = log::ExpireObjects {
         bucket_id: bucket.get(),
         revision: settings::configuration(&group.tables, bucket).unwrap().revision,
