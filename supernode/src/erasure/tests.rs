@@ -11,8 +11,6 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
-use proto::objects::v1::VersioningState;
-use proto::objects::v1::change::Action;
 use raft_server::cluster_levels;
 
 use super::admission;
@@ -22,7 +20,6 @@ use crate::machine::fixture::{ALPHA, TestGroup};
 use crate::model::buckets::settings;
 use crate::model::buckets::tolerance::ToleranceSearch;
 use crate::model::clusters::cluster;
-use crate::objects::tests::objects::change;
 use crate::tiers::api::rule;
 
 const WIDE: Option<Code> = Some(Code { data: 4, parity: 2 });
@@ -86,7 +83,7 @@ fn only_changes_raise_the_revision_and_the_last_bucket_ends_the_use() {
         set(&mut group, name, code, None);
         assert_eq!(read(&group), expected);
     }
-    group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
+    group.enable_versioning();
     assert_eq!(read(&group), (4, true));
     assert_eq!(group.change("root", Change::DeleteBucket("ada".into())), "ok");
     assert_eq!(read(&group), (5, false));
@@ -123,10 +120,10 @@ fn every_kind_of_stored_version_gets_the_policy_of_its_bucket() {
     group.empty_trash_fully();
     let in_trash = group.put("ada", "/ada/b");
     group.delete("ada", "/ada/b", false);
-    group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
+    group.enable_versioning();
     let (earlier, current) = (group.put("ada", "/ada/c"), group.put("ada", "/ada/c"));
-    let multipart = group.change_object("ada", change("big", None, Action::CreateMultipart(Default::default())));
-    let part = VersionId::new(group.put_part(multipart.unwrap().version, 1, 9));
+    let multipart = group.begin_multipart();
+    let part = VersionId::new(group.put_part(multipart, 1, 9));
 
     group.put_small("ada", "/ada/inline", b"x");
     let command = log::BeginMoves { cluster_id: ALPHA.to_vec().into(), kept_bytes_max: 0, lease_millis: 500 };

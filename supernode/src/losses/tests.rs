@@ -8,15 +8,14 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::objects::PART_BYTES_MIN;
+use proto::objects::v1::CompleteMultipart;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{CompleteMultipart, CopyFile, Description, VersioningState};
 
 use super::api::list::list_recorded;
 use crate::machine::fixture::{ALPHA, TestGroup};
 use crate::model::counter::{LOCATIONS_IN_DOUBT, LOSS_CHANGES};
 use crate::model::upgrade::old_levels;
 use crate::model::versions::{loss, loss_check};
-use crate::objects::tests::objects::change;
 
 impl TestGroup {
     pub(crate) fn find(&mut self, blob: u64, cause: Cause) {
@@ -42,18 +41,9 @@ impl TestGroup {
         }
     }
 
-    fn copy_file(&mut self, from: &str, to: &str) -> Result<u64, String> {
-        let copy = CopyFile { from: from.to_owned(), from_version: None, to: to.to_owned() };
-        self.change_object("ada", change("", None, Action::CopyFile(copy))).map(|outcome| outcome.version)
-    }
-
-    pub(crate) fn begin_multipart(&mut self) -> u64 {
-        self.change_object("ada", change("big", None, Action::CreateMultipart(Description::default()))).unwrap().version
-    }
-
     fn complete_multipart(&mut self, multipart_id: u64, parts: Vec<u64>) -> Result<u64, String> {
         let complete = CompleteMultipart { multipart_id, parts, ..Default::default() };
-        self.change_object("ada", change("big", None, Action::CompleteMultipart(complete))).map(|it| it.version)
+        self.change_key("big", None, Action::CompleteMultipart(complete)).map(|it| it.version)
     }
 
     fn shows_lost(&self, path: &str) -> bool {
@@ -84,12 +74,12 @@ fn every_name_of_a_lost_blob_is_listed_and_written_off() {
     let blob = group.put("ada", "/ada/original").get();
     group.put("ada", "/ada/dir/intact");
     for path in ["/ada/copy", "/ada/deleted", "/ada/dir/sub/inside", "/ada/replaced"] {
-        group.copy_file("/ada/original", path).unwrap();
+        group.copy_file("/ada/original", None, path).unwrap();
     }
     for path in ["/ada/original", "/ada/deleted", "/ada/dir"] {
         assert_eq!(group.delete("ada", path, true), "ok");
     }
-    group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
+    group.enable_versioning();
     group.put("ada", "/ada/replaced");
     let upload = group.begin_multipart();
     let parts = vec![group.put_part(upload, 1, PART_BYTES_MIN), group.put_part(upload, 2, 10)];
@@ -126,7 +116,7 @@ fn every_name_of_a_lost_blob_is_listed_and_written_off() {
 fn loss_stops_counting_once_all_its_files_are_replaced_or_deleted() {
     let mut group = TestGroup::new();
     let blob = group.put("ada", "/ada/lost").get();
-    group.copy_file("/ada/lost", "/ada/copy").unwrap();
+    group.copy_file("/ada/lost", None, "/ada/copy").unwrap();
     group.find(blob, Cause::Missing);
     group.put("ada", "/ada/lost");
     assert_eq!(loss::open_totals(&group.tables).unwrap(), (1, 100));
@@ -140,7 +130,7 @@ fn lost_file_of_snapshots_counts_and_is_listed_once_until_it_is_written_off() {
     group.put("ada", "/ada/dir/intact");
     group.snapshot("before");
     let blob = group.put("ada", "/ada/dir/sub/lost").get();
-    group.copy_file("/ada/dir/sub/lost", "/ada/copy").unwrap();
+    group.copy_file("/ada/dir/sub/lost", None, "/ada/copy").unwrap();
     for name in ["first", "second", "deleted"] {
         group.snapshot(name);
     }
@@ -197,11 +187,11 @@ fn lost_file_is_not_copied_and_replaces_no_readable_file() {
     let blob = group.put("ada", "/ada/lost").get();
     group.put("ada", "/ada/good");
     group.find(blob, Cause::Damaged);
-    assert_eq!(group.copy_file("/ada/lost", "/ada/good").unwrap_err(), "E_CONTENT_LOST");
+    assert_eq!(group.copy_file("/ada/lost", None, "/ada/good").unwrap_err(), "E_CONTENT_LOST");
     assert_eq!(group.rename("ada", "/ada/lost", "/ada/good", true), "E_CONTENT_LOST");
     assert_eq!(group.rename("ada", "/ada/lost", "/ada/moved", false), "ok");
     assert!(group.shows_lost("/ada/moved"));
-    group.copy_file("/ada/good", "/ada/moved").unwrap();
+    group.copy_file("/ada/good", None, "/ada/moved").unwrap();
     group.empty_trash_fully();
     assert!(!loss::exists(&group.tables).unwrap());
 }
@@ -259,7 +249,7 @@ fn listing_continues_across_pages() {
     let mut group = TestGroup::new();
     let blob = group.put("ada", "/ada/original").get();
     for number in 0..2100 {
-        group.copy_file("/ada/original", &format!("/ada/{number:0>250}")).unwrap();
+        group.copy_file("/ada/original", None, &format!("/ada/{number:0>250}")).unwrap();
     }
     group.find(blob, Cause::Retired);
     let mut names = group.unreadable();

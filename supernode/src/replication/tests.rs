@@ -11,7 +11,6 @@ use proto::names_log::v1::change_replication::Change;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::objects::v1::Write;
-use proto::objects::v1::change::Action;
 use raft_server::row;
 
 use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup};
@@ -381,8 +380,7 @@ fn only_idle_moves_and_copies_of_deleted_files_are_stranded() {
 /// Publishes `parts` parts of a new multipart upload in alpha, and returns their ids. The weights of the other clusters
 /// change between the parts.
 fn upload_parts(world: &mut World, parts: u32) -> Vec<VersionId> {
-    let create = change("big", None, Action::CreateMultipart(Default::default()));
-    let multipart_id = Some(world.group.change_object("ada", create).unwrap().version);
+    let multipart_id = Some(world.group.begin_multipart());
     let upload = |part_number| {
         let seen = log::ClusterCondition {
             cluster_id: IDS[1].to_vec().into(),

@@ -5,8 +5,8 @@ use proto::access::v1::GrantKind;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
+use proto::objects::v1 as objects;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{self as objects, VersioningState};
 use proto::rights::Rights;
 
 use super::shares::{create, id, link};
@@ -15,6 +15,7 @@ use crate::machine::fixture::{KEEP_MILLIS, TestGroup, ok};
 use crate::model::access::entry_grant::Position;
 use crate::model::access::{rules, share};
 use crate::model::levels;
+use crate::objects::tests::objects::change;
 
 pub(super) const EDITOR: Rights = Rights::ALL.without(Rights::MANAGE);
 pub(super) const HR: &str = "/ada/a/hr";
@@ -69,10 +70,7 @@ impl TestGroup {
 
 /// A group in which bob may edit the directory [`HR`], which holds [`PAY`].
 pub(super) fn shared(versioned: bool) -> TestGroup {
-    let mut group = TestGroup::new();
-    if versioned {
-        group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
-    }
+    let mut group = TestGroup::new().with_versioning(versioned);
     group.put("ada", PAY);
     ok(group.share("ada", HR, "bob", EDITOR));
     group
@@ -97,9 +95,7 @@ pub(super) fn restore(group: &mut TestGroup, user: &str, trash_id: u64, part: &s
 
 /// Deletes `key`, or one of its versions. Returns the version that the reply names.
 pub(super) fn delete_key(group: &mut TestGroup, user: &str, key: &str, version: Option<u64>) -> Result<u64, String> {
-    let action = Some(Action::Delete(objects::Unit {}));
-    let change = objects::Change { bucket: "ada".into(), key: key.into(), version, action, ..Default::default() };
-    group.change_object(user, change).map(|outcome| outcome.version)
+    group.change_object(user, change(key, version, Action::Delete(objects::Unit {}))).map(|outcome| outcome.version)
 }
 
 pub(super) fn restore_version(group: &mut TestGroup, user: &str, path: &str, version: u64) -> Result<(), String> {
@@ -225,10 +221,7 @@ fn one_restore_resumes_the_grants_of_a_directory_that_was_deleted_file_by_file()
 fn holder_restores_a_directory_without_the_entries_deleted_before_it_was_shared() {
     for versioned in [false, true] {
         for to in [HR, "/ada/team/hr"] {
-            let mut group = TestGroup::new();
-            if versioned {
-                group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
-            }
+            let mut group = TestGroup::new().with_versioning(versioned);
             for path in [PAY, "/ada/a/hr/secret"] {
                 group.put("ada", path);
             }

@@ -3,14 +3,15 @@
 use common::ids::VersionId;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
+use proto::objects::v1 as objects;
 use proto::objects::v1::ListObjectsRequest;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{self as objects, VersioningState};
 use raft_server::row::NUMBER_MAX;
 
 use super::entry_grants::{EDITOR, HR, PAY, delete_key, restore, restore_version, shared, trash};
 use crate::machine::fixture::{TestGroup, ok};
 use crate::objects::read::list;
+use crate::objects::tests::objects::change;
 use crate::trash::read::{self, Listing};
 
 /// The ids of the trash items that bob sees at `path`.
@@ -109,7 +110,7 @@ fn holder_of_the_old_entry_sees_only_its_history() {
 #[test]
 fn holder_of_the_new_entry_cannot_use_the_old_history() {
     let mut group = TestGroup::new();
-    group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
+    group.enable_versioning();
     let old = group.put("ada", PAY);
     group.put("ada", "/ada/a/hr/secret/plan");
     delete_key(&mut group, "ada", "a/hr/secret/plan", None).unwrap();
@@ -121,8 +122,7 @@ fn holder_of_the_new_entry_cannot_use_the_old_history() {
         assert_eq!(delete_key(&mut group, "bob", "a/hr/pay", Some(version)), Ok(0));
     }
     let copy = objects::CopyObject { source_key: "a/hr/pay".into(), source_version: old.get(), description: None };
-    let action = Some(Action::CopyObject(copy));
-    let change = objects::Change { bucket: "ada".into(), key: "a/hr/copy".into(), action, ..Default::default() };
+    let change = change("a/hr/copy", None, Action::CopyObject(copy));
     assert!(group.change_object("bob", change).is_err() && restore_version(&mut group, "bob", PAY, old.get()).is_err());
 
     let own = [group.put("bob", PAY), group.put("bob", PAY)];
@@ -133,7 +133,7 @@ fn holder_of_the_new_entry_cannot_use_the_old_history() {
 #[test]
 fn holder_cannot_uncover_the_file_that_a_move_has_replaced() {
     let mut group = TestGroup::new();
-    group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
+    group.enable_versioning();
     let secret = group.put("ada", PAY);
     let moved = group.put("ada", "/ada/draft");
     ok(group.share("ada", "/ada/draft", "bob", EDITOR));

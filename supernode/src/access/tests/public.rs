@@ -5,7 +5,7 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::objects::v1 as objects;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{PublicAccessBlock, PublicPath, VersioningState};
+use proto::objects::v1::{PublicAccessBlock, PublicPath};
 use proto::rights::Rights;
 
 use super::shares;
@@ -51,10 +51,10 @@ fn only_current_versions_below_the_path_are_public() {
     let mut group = TestGroup::new();
     let trashed = group.put_key("ada", "pub/f", b"trashed").unwrap();
     group.put_key("ada", "pub/f", b"null version").unwrap();
-    group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
+    group.enable_versioning();
     let [earlier, current, secret, namesake, _] =
         ["pub/f", "pub/f", "secret", "pub", "pub/gone"].map(|key| group.put_key("ada", key, b"x").unwrap());
-    group.change_object("ada", change("pub/gone", None, Action::Delete(objects::Unit {}))).unwrap();
+    group.delete_key("pub/gone", None);
     assert_eq!(group.grant("ada", "/ada/pub", "*", Rights::READ), "ok");
     assert_eq!([None, Some(current)].map(|version| get(&group, "pub/f", version)), [Some(current); 2]);
     assert_eq!(["secret", "pub", "pub/gone"].map(|key| get(&group, key, None)), [None; 3]);

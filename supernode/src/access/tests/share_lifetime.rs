@@ -5,8 +5,8 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
 use proto::objects::v1 as objects;
+use proto::objects::v1::BucketSettings;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{BucketSettings, VersioningState};
 use proto::rights::Rights;
 
 use super::shares::{create, id, link};
@@ -15,9 +15,9 @@ use crate::machine::fixture::{KEEP_MILLIS, TestGroup, WINDOW_MILLIS, ok};
 use crate::model::access::review_shares::{self, Cause};
 use crate::model::access::share;
 use crate::model::buckets::update::Update;
-use crate::model::buckets::{bucket, settings};
 use crate::model::levels;
 use crate::model::upgrade::old_levels;
+use crate::objects::tests::objects::change;
 
 const FILE: u64 = 1;
 const FOLDER: u64 = 2;
@@ -44,27 +44,19 @@ fn stored(group: &TestGroup) -> Vec<u64> {
     (1..20).filter(|number| find(*number).is_some_and(|share| !share.is_paused())).collect()
 }
 
-fn delete_key(key: &str) -> objects::Change {
-    let action = Some(Action::Delete(objects::Unit {}));
-    objects::Change { bucket: "ada".into(), key: key.into(), action, ..Default::default() }
-}
-
 fn delete_and_copy_in_one_command(group: &mut TestGroup) {
     let source_version = group.put("ada", "/ada/a/d/g").get();
     let copy = objects::CopyObject { source_key: "a/d/g".into(), source_version, description: None };
-    let copy = objects::Change { action: Some(Action::CopyObject(copy)), ..delete_key("a/d/f") };
-    let (caller, changes) = (Some(group.caller("ada")), vec![delete_key("a/d/f"), copy]);
+    let changes =
+        vec![change("a/d/f", None, Action::Delete(objects::Unit {})), change("a/d/f", None, Action::CopyObject(copy))];
+    let caller = Some(group.caller("ada"));
     ok(group.code(Command::ChangeObjects(log::ChangeObjects { caller, changes, ..Default::default() })));
     assert_eq!(group.count("files"), 2);
 }
 
 fn expire_file(group: &mut TestGroup) {
     let version = group.put("ada", "/ada/a/d/f").get();
-    let bucket = group.bucket("ada").id;
-    let revision = settings::configuration(&group.tables, bucket).unwrap().revision;
-    let versions = vec![log::ExpiredVersion { key: "a/d/f".into(), version, latest: true }];
-    let command = log::ExpireObjects { bucket_id: bucket.get(), revision, versions, ..Default::default() };
-    ok(group.code(Command::ExpireObjects(command)));
+    ok(group.code(Command::ExpireObjects(group.expiry_command("a/d/f", version, true))));
 }
 
 fn set_rules(group: &mut TestGroup, edit: fn(&mut BucketSettings)) {
@@ -103,16 +95,13 @@ fn link_ends_with_its_object_and_survives_overwrites() {
             },
             &[],
         ),
-        ("delete the key", |it| _ = it.change_object("ada", delete_key("a/d/f")).unwrap(), &[INBOX]),
+        ("delete the key", |it| _ = it.delete_key("a/d/f", None), &[INBOX]),
         ("expire", expire_file, &[INBOX]),
         ("delete and copy", delete_and_copy_in_one_command, &[FOLDER, INBOX]),
     ];
     for versioned in [false, true] {
         for (name, change, left) in cases {
-            let mut group = TestGroup::new();
-            if versioned {
-                group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
-            }
+            let mut group = TestGroup::new().with_versioning(versioned);
             add_links(&mut group, "ada");
             change(&mut group);
             group.put("ada", "/ada/a/d/f");

@@ -4,8 +4,8 @@ use proto::access::v1::GrantKind;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::objects::alias;
+use proto::objects::v1 as objects;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{self as objects, VersioningState};
 use proto::rights::Rights;
 
 use super::shares::{create, id, link};
@@ -17,10 +17,8 @@ use crate::model::upgrade::old_levels;
 const FILE: &str = "/ada/d/doc";
 
 /// A group in which bob has shared [`FILE`], and ada has an upload link to its directory.
-fn prepare(mut group: TestGroup, versioned: bool) -> TestGroup {
-    if versioned {
-        group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
-    }
+fn prepare(group: TestGroup, versioned: bool) -> TestGroup {
+    let mut group = group.with_versioning(versioned);
     run(&mut group, "put doc; put doc; put other; grant");
     assert_eq!(create(&mut group, "bob", link(1, FILE)), "ok");
     assert_eq!(create(&mut group, "ada", log::CreateShare { upload: true, ..link(2, "/ada/d") }), "ok");
@@ -53,9 +51,9 @@ fn run(group: &mut TestGroup, steps: &str) {
                 let source_key = format!("d/{from}");
                 let source_version = Slot::of_key(&group.tables, &bucket, &source_key).unwrap().current.unwrap().get();
                 let copy = objects::CopyObject { source_key, source_version, description: None };
-                change_key(group, to, Action::CopyObject(copy));
+                group.change_key(&format!("d/{to}"), None, Action::CopyObject(copy)).unwrap();
             }
-            ["delete-key", name] => change_key(group, name, Action::Delete(objects::Unit {})),
+            ["delete-key", name] => _ = group.delete_key(&format!("d/{name}"), None),
             ["wait", seconds] => group.now += 1000 * seconds.parse::<u64>().unwrap(),
             ["grant"] => assert_eq!(group.grant(user, FILE, "bob", Rights::READ), "ok"),
             ["ungrant"] => assert_eq!(group.grant(user, FILE, "bob", Rights::NONE), "ok"),
@@ -64,12 +62,6 @@ fn run(group: &mut TestGroup, steps: &str) {
             _ => panic!("{step}"),
         }
     }
-}
-
-fn change_key(group: &mut TestGroup, name: &str, action: Action) {
-    let key = format!("d/{name}");
-    let change = objects::Change { bucket: "ada".into(), key, action: Some(action), ..Default::default() };
-    group.change_object("ada", change).unwrap();
 }
 
 /// Whether a token of the link, whenever it was issued, can read `path`.

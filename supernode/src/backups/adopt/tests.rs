@@ -10,7 +10,6 @@ use proto::metadata::MODE;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::recovery::Step;
 use proto::names_log::v1::reply::Body as Reply;
-use proto::objects::v1::change::Action;
 use proto::objects::v1::origin::Position;
 use proto::rights::Rights;
 
@@ -22,7 +21,7 @@ use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::names::tree;
 use crate::objects::tests::imports;
-use crate::objects::tests::objects::{change, versioned};
+use crate::objects::tests::objects::versioned;
 
 const BETA: [u8; 16] = [0xb2; 16];
 const TIMELINE: u64 = 1_000_000;
@@ -245,8 +244,7 @@ fn origin_names_the_path_the_bucket_and_the_uploader() {
 #[test]
 fn origin_of_a_part_names_its_key_its_upload_and_its_number() {
     let mut group = TestGroup::new();
-    let create = change("big", None, Action::CreateMultipart(Default::default()));
-    let upload = group.change_object("ada", create).unwrap().version;
+    let upload = group.begin_multipart();
     let part = VersionId::new(group.put_part(upload, 2, 7));
     let origin = origin::of_upload(&group.tables, part.upload()).unwrap();
     assert_eq!((origin.key.as_str(), origin.multipart_id, origin.part_number), ("big", upload, 2));

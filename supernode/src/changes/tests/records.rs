@@ -3,11 +3,10 @@
 use proto::names_log::v1::PutFile;
 use proto::names_log::v1::command::Body as Command;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{Tags, Unit, VersioningState};
+use proto::objects::v1::{Tags, Unit};
 
 use super::Watcher;
 use crate::machine::fixture::TestGroup;
-use crate::objects::tests::objects::change;
 use crate::trash::tests::trash_parts::restore;
 
 #[test]
@@ -59,10 +58,10 @@ fn operations_on_a_directory_record_each_entry_in_an_order_that_a_file_system_ca
 #[test]
 fn removed_marker_or_version_reveals_the_one_before() {
     let mut group = TestGroup::new();
-    group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
+    group.enable_versioning();
     let [first, _, third] = [b"1", b"2", b"3"].map(|content| group.put_key("ada", "k", content).unwrap());
     let mut watcher = Watcher::of_owner(&mut group, "ada");
-    let mut apply = |version, action| group.change_object("ada", change("k", version, action)).unwrap().version;
+    let mut apply = |version, action| group.change_key("k", version, action).unwrap().version;
     let marker = apply(None, Action::Delete(Unit {}));
     for version in [first, marker, third] {
         apply(Some(version), Action::Delete(Unit {}));

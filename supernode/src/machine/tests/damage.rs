@@ -4,8 +4,6 @@ use common::ids::{ClusterId, DirectoryId, IdempotencyKey, UploadId, UserId, Vers
 use common::time::ClusterTime;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
-use proto::objects::v1::VersioningState;
-use proto::objects::v1::change::Action;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
@@ -33,7 +31,6 @@ use crate::model::uploads::{lost, moves, session};
 use crate::model::versions::{content, edited, extents, multipart, version};
 use crate::model::write::entry_saves::Save;
 use crate::model::{counter, requests};
-use crate::objects::tests::objects::change;
 use crate::replication::tests::World;
 use crate::uploads::progress;
 
@@ -164,12 +161,12 @@ fn populated_group() -> TestGroup {
 }
 
 fn fill_object_tables(bench: &mut TestGroup) {
-    bench.configure(Action::SetVersioning(VersioningState::Enabled.into()));
+    bench.enable_versioning();
     bench.put_key("ada", "twice//written", b"first").unwrap();
     bench.put_key("ada", "twice//written", b"second").unwrap();
     bench.put_key("ada", "marked/", b"").unwrap();
-    let upload = bench.change_object("ada", change("big", None, Action::CreateMultipart(Default::default()))).unwrap();
-    bench.put_part(upload.version, 1, 5);
+    let upload = bench.begin_multipart();
+    bench.put_part(upload, 1, 5);
     let unfinished = "INSERT INTO trash_purges VALUES (1, 1, 1); INSERT INTO trash_reschedules VALUES (1, 1, 1)";
     bench.tables.execute_batch(unfinished).unwrap();
     bench.tables.execute_batch("INSERT INTO removed_buckets VALUES ('removed', 1)").unwrap();

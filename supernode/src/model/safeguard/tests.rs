@@ -8,7 +8,7 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::recovery::Step;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{HistoryLimits, LifecycleRule, LifecycleRules, VersioningState};
+use proto::objects::v1::{HistoryLimits, LifecycleRule, LifecycleRules};
 
 use crate::backups::adopt::tests::{rebuild, step};
 use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup};
@@ -85,10 +85,6 @@ fn set_rule(group: &mut TestGroup, rule: LifecycleRule) {
     group.configure(Action::SetLifecycle(LifecycleRules { rules }));
 }
 
-fn keep_versions(group: &mut TestGroup) {
-    group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
-}
-
 /// Writes the file that takes the place of the old content, if that was at this path.
 fn put(group: &mut TestGroup) -> VersionId {
     group.put("ada", "/ada/d/f")
@@ -160,7 +156,7 @@ const PATHS: &[Path] = &[
         name: "history limit",
         held_by: ALL,
         prepare: |group| {
-            keep_versions(group);
+            group.enable_versioning();
             turn_trash_off(group);
             group.configure(Action::SetHistoryLimits(HistoryLimits { versions_max: Some(0), age_millis_max: None }));
             put(group)
@@ -171,7 +167,7 @@ const PATHS: &[Path] = &[
         name: "rule for earlier versions",
         held_by: ALL,
         prepare: |group| {
-            keep_versions(group);
+            group.enable_versioning();
             set_rule(group, LifecycleRule { noncurrent_days: Some(1), ..Default::default() });
             put(group)
         },

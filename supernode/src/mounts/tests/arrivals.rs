@@ -25,11 +25,7 @@ fn file_shares_its_second_with_one_that_has_left_its_path() {
         |it| it.rename("ada", FILE, "/ada/aside", false),
         |it| it.rename("ada", "/ada/d", "/ada/aside", false),
         |it| it.unlink(SHARED, FILE, false),
-        |it| {
-            it.change_object("ada", change("d/f", None, ObjectAction::Delete(Default::default())))
-                .err()
-                .unwrap_or("ok".into())
-        },
+        |it| leases::by_key(it, "d/f", None, ObjectAction::Delete(Default::default())),
     ];
     for (index, depart) in departures.into_iter().enumerate() {
         let mut group = TestGroup::new();

@@ -3,8 +3,6 @@
 use common::ids::UploadId;
 use common::random::Random;
 use proto::mounts::v1::DelegationKind;
-use proto::objects::v1::VersioningState;
-use proto::objects::v1::change::Action as ObjectAction;
 
 use super::*;
 use crate::model::apply_context::ApplyContext;
@@ -69,10 +67,7 @@ fn quota_sees_the_earlier_changes_of_its_batch() {
 
 #[test]
 fn snapshots_and_histories_see_the_earlier_changes_of_their_batch() {
-    compare_random_batches(
-        |group| group.configure(ObjectAction::SetVersioning(VersioningState::Enabled.into())),
-        |group, batch| group.snapshot(&format!("s{batch}")),
-    );
+    compare_random_batches(TestGroup::enable_versioning, |group, batch| group.snapshot(&format!("s{batch}")));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use proto::mounts::nanos;
 use proto::objects::v1::change::Action as ObjectAction;
-use proto::objects::v1::{Pair as Tag, Tags, VersioningState};
+use proto::objects::v1::{Pair as Tag, Tags};
 
 use super::*;
 use crate::objects::tests::objects::change;
@@ -31,10 +31,7 @@ impl TestGroup {
 #[test]
 fn moves_restores_and_late_publications_date_from_their_commit() {
     for has_versions in [false, true] {
-        let mut group = TestGroup::new();
-        if has_versions {
-            group.configure(ObjectAction::SetVersioning(VersioningState::Enabled.into()));
-        }
+        let mut group = TestGroup::new().with_versioning(has_versions);
         group.put("ada", "/ada/d/f");
         let sealed = group.open("ada", "/ada/d/f");
         let publication = group.publish_command(sealed, 100);
@@ -42,9 +39,7 @@ fn moves_restores_and_late_publications_date_from_their_commit() {
         group.assert_dates(&["/ada/d/g", "/ada/d"], |it| it.rename("ada", "/ada/d/f", "/ada/d/g", false));
         group.assert_dates(&["/ada/e", "/ada"], |it| it.rename("ada", "/ada/d", "/ada/e", false));
         let tags = Tags { tags: vec![Tag { name: "a".into(), value: "b".into() }] };
-        group.assert_dates(&["/ada/e/g"], |it| {
-            it.change_object("ada", change("e/g", None, ObjectAction::SetTags(tags)))
-        });
+        group.assert_dates(&["/ada/e/g"], |it| it.change_key("e/g", None, ObjectAction::SetTags(tags)));
         if !has_versions {
             group.delete("ada", "/ada/e", true);
             group.assert_dates(&["/ada/e"], |it| restore(it, 2, "", ""));

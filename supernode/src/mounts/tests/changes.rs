@@ -11,7 +11,6 @@ use crate::model::names::walk::Budget;
 use crate::model::upgrade::old_levels;
 use crate::model::versions::version;
 use crate::mounts::read::space;
-use crate::objects::tests::objects::change;
 
 fn list(group: &TestGroup, user: &str, directory: u64, after: &str) -> (Vec<String>, String) {
     let request = wire::ReadDirectoryRequest { directory, after: after.into(), ..Default::default() };
@@ -111,9 +110,8 @@ fn listings_are_paged_and_show_only_visible_entries() {
 
 #[test]
 fn discarded_versions_leave_no_trash_or_history_and_free_their_quota() {
-    for versioning in [None, Some(VersioningState::Enabled)] {
-        let mut group = TestGroup::new();
-        versioning.into_iter().for_each(|state| group.configure(ObjectAction::SetVersioning(state.into())));
+    for is_versioned in [false, true] {
+        let mut group = TestGroup::new().with_versioning(is_versioned);
         group.tables.execute_batch("UPDATE users SET quota_bytes = 10").unwrap();
         group.write(SHARED, "/ada/f", CHOSEN, &[1; 8]);
         assert_eq!([9, 11].map(|size| rewrite(&mut group, SHARED, "/ada/f", &vec![2; size])), ["ok", "E_QUOTA"]);
@@ -123,9 +121,8 @@ fn discarded_versions_leave_no_trash_or_history_and_free_their_quota() {
 
 #[test]
 fn save_is_kept_although_its_mount_asks_to_discard_it() {
-    for (versioning, table) in [(None, "trash"), (Some(VersioningState::Enabled), "history WHERE NOT marker")] {
-        let mut group = TestGroup::new();
-        versioning.into_iter().for_each(|state| group.configure(ObjectAction::SetVersioning(state.into())));
+    for (is_versioned, table) in [(false, "trash"), (true, "history WHERE NOT marker")] {
+        let mut group = TestGroup::new().with_versioning(is_versioned);
         group.write(SHARED, "/ada/f", CHOSEN, b"rewritten");
         let target = Target { replaced: discard(&group, "/ada/f", false), ..group.target("/ada/f", CHOSEN) };
         assert_eq!(group.act(SHARED, put(target, b"renamed over")), "ok");
@@ -154,7 +151,7 @@ fn open_file_outlasts_the_trash_period() {
 #[test]
 fn suspension_keeps_the_last_version_of_an_open_file() {
     let mut group = TestGroup::new();
-    group.configure(ObjectAction::SetVersioning(VersioningState::Enabled.into()));
+    group.enable_versioning();
     group.write(SHARED, "/ada/f", CHOSEN, b"1");
     group.configure(ObjectAction::SetVersioning(VersioningState::Suspended.into()));
     assert_eq!([b"2", b"3"].map(|content| rewrite(&mut group, SHARED, "/ada/f", content)), ["ok"; 2]);
@@ -168,7 +165,7 @@ fn discard_is_ignored_for_foreign_and_locked_versions_and_without_the_right() {
     group.write(bob, "/ada/f", CHOSEN, b"1");
     assert_eq!([bob, SHARED].map(|writer| rewrite(&mut group, writer, "/ada/f", b"2")), ["ok"; 2]);
     assert_eq!(group.count("trash"), 2);
-    group.configure(ObjectAction::SetVersioning(VersioningState::Enabled.into()));
+    group.enable_versioning();
     group.configure(ObjectAction::SetObjectLock(ObjectLock::default()));
     assert_eq!(rewrite(&mut group, SHARED, "/ada/f", b"3"), "ok");
     assert_eq!(group.count("history"), 1);
@@ -246,7 +243,7 @@ fn rewrite_keeps_tags_and_links_and_attributes_change_in_place() {
     let mut group = TestGroup::new();
     group.put_key("ada", "f", b"old").unwrap();
     let tags = vec![proto::objects::v1::Pair::new("a", "b")];
-    group.change_object("ada", change("f", None, ObjectAction::SetTags(Tags { tags: tags.clone() }))).unwrap();
+    group.change_key("f", None, ObjectAction::SetTags(Tags { tags: tags.clone() })).unwrap();
     group.change("ada", log::change_access::Change::CreateShare(link(1, "/ada/f")));
     assert_eq!(rewrite(&mut group, SHARED, "/ada/f", b"new"), "ok");
     let version = group.entry("/ada/f").version;

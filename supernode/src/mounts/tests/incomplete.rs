@@ -1,10 +1,6 @@
 //! The mark of a file whose content was refused.
 
-use proto::objects::v1::CopyFile;
-use proto::objects::v1::change::Action as ObjectAction;
-
 use super::*;
-use crate::objects::tests::objects::change;
 use crate::trash::tests::trash_parts::restore;
 
 const FRAGMENT: &str = "/ada/fragment";
@@ -31,8 +27,7 @@ fn copies_and_restores_of_an_incomplete_file_replace_nothing() {
     assert_replaces_nothing(&mut group, FRAGMENT);
 
     for to in ["/ada/copy", FRAGMENT] {
-        let copy = CopyFile { from: FRAGMENT.into(), from_version: None, to: to.into() };
-        group.change_object("ada", change("", None, ObjectAction::CopyFile(copy))).unwrap();
+        group.copy_file(FRAGMENT, None, to).unwrap();
         assert_replaces_nothing(&mut group, to);
     }
 

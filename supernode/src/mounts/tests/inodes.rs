@@ -1,22 +1,11 @@
 //! Inode numbers and the times of directories, through every interface.
 
 use proto::metadata::MODIFIED_NANOS;
-use proto::objects::v1::change::Action as ObjectAction;
-use proto::objects::v1::{CopyFile, VersioningState};
 
 use super::*;
 use crate::model::upgrade::old_levels;
 use crate::objects::tests::objects::change;
 use crate::trash::tests::trash_parts::restore;
-
-fn copy(group: &mut TestGroup, from: &str, to: &str) {
-    let copy = CopyFile { from: from.into(), from_version: None, to: to.into() };
-    group.change_object("ada", change("", None, ObjectAction::CopyFile(copy))).unwrap();
-}
-
-fn delete_key(group: &mut TestGroup, key: &str, version: Option<u64>) -> u64 {
-    group.change_object("ada", change(key, version, ObjectAction::Delete(Default::default()))).unwrap().version
-}
 
 #[test]
 fn number_survives_overwrites_and_moves_but_not_copies_or_restores() {
@@ -27,8 +16,8 @@ fn number_survives_overwrites_and_moves_but_not_copies_or_restores() {
     let second = group.put("ada", "/ada/f");
     assert_eq!(group.inode("/ada/f").lineage, second.get());
     group.put_key("ada", "f", b"s3").unwrap();
-    copy(&mut group, "/ada/f", "/ada/g");
-    copy(&mut group, "/ada/g", "/ada/f");
+    group.copy_file("/ada/f", None, "/ada/g").unwrap();
+    group.copy_file("/ada/g", None, "/ada/f").unwrap();
     let before = group.inode("/ada/f");
     assert_eq!(group.rename("ada", "/ada/f", "/ada/d/f", false), "ok");
     assert_eq!((group.inode("/ada/d/f"), before.number), (before, number));
@@ -41,15 +30,15 @@ fn number_survives_overwrites_and_moves_but_not_copies_or_restores() {
 #[test]
 fn number_follows_the_file_through_its_history() {
     let mut group = TestGroup::new();
-    group.configure(ObjectAction::SetVersioning(VersioningState::Enabled.into()));
+    group.enable_versioning();
     let versions = [b"1", b"2", b"3"].map(|content| group.put_key("ada", "f", content).unwrap());
     let number = group.inode("/ada/f").number;
-    delete_key(&mut group, "f", Some(versions[2]));
+    group.delete_key("f", Some(versions[2]));
     let before = group.inode("/ada/f");
     assert_eq!(group.rename("ada", "/ada/f", "/ada/g", false), "ok");
     assert_eq!((group.inode("/ada/g"), before.number), (before, number));
     let marker = row::one(&group.tables, "SELECT version_id FROM history WHERE marker", []).unwrap();
-    delete_key(&mut group, "f", Some(marker));
+    group.delete_key("f", Some(marker));
     assert_ne!(group.inode("/ada/f").number, number);
     group.check_accounts();
 }
@@ -65,7 +54,7 @@ fn directory_times_change_with_every_name_within_one_millisecond() {
         |it| _ = restore(it, 1, "", ""),
         |it| _ = it.rename("ada", "/ada/d/g", "/ada/g", false),
         |it| _ = it.put_key("ada", "d/implicit/k", b""),
-        |it| _ = delete_key(it, "d/implicit/k", None),
+        |it| _ = it.delete_key("d/implicit/k", None),
         |it| _ = it.make_directory("ada", "/ada/d/e/f"),
         |it| _ = it.rename("ada", "/ada/d/e", "/ada/e", false),
         |it| _ = it.rename("ada", "/ada/e", "/ada/d/new/e", false),

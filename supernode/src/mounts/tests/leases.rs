@@ -2,21 +2,19 @@
 
 use proto::loss::v1::Holder;
 use proto::objects::v1::change::Action as ObjectAction;
-use proto::objects::v1::{CompleteMultipart, CopyFile};
+use proto::objects::v1::{CompleteMultipart, Write};
 use proto::rights::Rights;
 
 use super::*;
 use crate::access::tests::shares::link;
 use crate::model::backups::recovery;
-use crate::model::buckets::{bucket, settings};
 use crate::mounts::read::list;
-use crate::objects::tests::objects::change;
 use crate::trash::tests::trash_parts::restore;
 
 const OTHER: Writer<'_> = ("ada", 3, false);
 
 pub(super) fn by_key(group: &mut TestGroup, key: &str, version: Option<u64>, action: ObjectAction) -> String {
-    group.change_object("ada", change(key, version, action)).err().unwrap_or("ok".into())
+    group.change_key(key, version, action).err().unwrap_or("ok".into())
 }
 
 /// [`HOLDER`] leases `/ada/up/d`, which has upload 1, multipart upload 2 with part 3, version 5 and trash item 1.
@@ -24,12 +22,7 @@ pub(super) fn leased() -> TestGroup {
     let mut group = TestGroup::new();
     group.open("ada", "/ada/up/d/open");
     by_key(&mut group, "up/d/big", None, ObjectAction::CreateMultipart(Default::default()));
-    let write = proto::objects::v1::Write {
-        key: "up/d/big".into(),
-        multipart_id: Some(2),
-        part_number: 1,
-        ..Default::default()
-    };
+    let write = Write { key: "up/d/big".into(), multipart_id: Some(2), part_number: 1, ..Default::default() };
     let part = log::OpenUpload { write: Some(write), ..group.open_command("ada", "/ada/up/d/big") };
     let part = group.open_with(part).unwrap();
     group.publish(part, 5);
@@ -54,10 +47,7 @@ pub(super) const WRITERS: [fn(&mut TestGroup) -> String; 23] = [
     |it| by_key(it, "up/d/f", None, ObjectAction::Delete(Default::default())),
     |it| by_key(it, "up/d/f", Some(5), ObjectAction::Delete(Default::default())),
     |it| by_key(it, "up/d/f", None, ObjectAction::SetTags(Default::default())),
-    |it| {
-        let copy = CopyFile { from: "/ada/out".into(), from_version: None, to: "/ada/up/d/copy".into() };
-        by_key(it, "", None, ObjectAction::CopyFile(copy))
-    },
+    |it| it.copy_file("/ada/out", None, "/ada/up/d/copy").err().unwrap_or("ok".into()),
     |it| {
         let complete = CompleteMultipart { multipart_id: 2, parts: vec![3], ..Default::default() };
         by_key(it, "up/d/big", None, ObjectAction::CompleteMultipart(complete))
@@ -106,10 +96,7 @@ fn lease_covers_only_its_tree_and_names_its_holder_to_authorized_callers() {
     assert_eq!(group.change("ada", log::change_access::Change::DeleteBucket("ada".into())), "E_LEASED");
     assert_eq!(by_key(&mut group, "", None, ObjectAction::DeleteBucket(Default::default())), "E_LEASED");
     assert_eq!(group.move_to(HOLDER, "/ada/up/d", "/ada/elsewhere"), "E_LEASED");
-    let versions = vec![log::ExpiredVersion { key: "up/d/f".into(), version: 5, latest: true }];
-    let bucket = group.bucket("ada").id;
-    let revision = settings::configuration(&group.tables, bucket).unwrap().revision;
-    let expiry = log::ExpireObjects { bucket_id: bucket.get(), revision, versions, ..Default::default() };
+    let expiry = group.expiry_command("up/d/f", 5, true);
     group.run(Command::ExpireObjects(expiry.clone())).unwrap();
     assert!(group.node("/ada/up/d/f").is_some());
     assert_eq!(group.mount(HOLDER, Step::End, ""), "ok");

@@ -1,8 +1,6 @@
 //! The owners and ACLs that the supernodes pass on and keep.
 
 use proto::metadata::{ACL, DEFAULT_ACL, GID, MODE, UID};
-use proto::objects::v1::change::Action;
-use proto::objects::v1::{Change, Unit};
 
 use super::SHARED;
 use crate::machine::fixture::TestGroup;
@@ -55,10 +53,7 @@ fn inherited_owner_does_not_keep_the_parents_of_a_deleted_object() {
     for key in ["d/implicit/below/f", "d/made/f"] {
         group.put_key("ada", key, b"1").unwrap();
         group.make_directory("ada", "/ada/d/made");
-        let action = Some(Action::Delete(Unit {}));
-        group
-            .change_object("ada", Change { bucket: "ada".into(), key: key.into(), action, ..Change::default() })
-            .unwrap();
+        group.delete_key(key, None);
     }
     assert!(group.node("/ada/d/implicit").is_none());
     assert_eq!(values(&group, "/ada/d/made", [UID]), ["+5"]);

@@ -85,7 +85,7 @@ fn rewrite_releases_its_base_and_postpones_its_copy() {
     let mut world = World::new(TestGroup::new(), 2);
     world.set_policy(2, false);
     let group = &mut world.group;
-    group.configure(proto::objects::v1::change::Action::SetVersioning(1));
+    group.enable_versioning();
     group.tables.execute_batch("UPDATE users SET quota_bytes = 150").unwrap();
     let base = group.put("ada", "/ada/f");
     assert_eq!(backlog::find(&group.tables, base).unwrap().unwrap().due, group.time());

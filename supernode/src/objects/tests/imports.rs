@@ -1,11 +1,9 @@
 //! Imported versions: their order, ids, times and locks, and who may write them.
 
-use proto::names_log::v1::command::Body as Command;
-use proto::names_log::v1::reply::Body as Reply;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::origin::Position::{self, NewerThan, OlderThan};
 use proto::objects::v1::{Attributes, Change, Origin, Outcome, Unit, VersioningState};
-use proto::objects::{UNKNOWN_VERSION, etag, import_digest, key_digest, path_of_key, v1 as wire, version_id};
+use proto::objects::{UNKNOWN_VERSION, etag, import_digest, key_digest, v1 as wire, version_id};
 use proto::rights::Rights;
 
 use super::objects::{change, copy, versioned};
@@ -40,17 +38,8 @@ fn id_of(object: &Object) -> String {
 }
 
 impl TestGroup {
-    fn put_write(&mut self, user: &str, write: wire::Write) -> Result<u64, String> {
-        let mut command = self.put_command(user, path_of_key("ada", &write.key).unwrap().as_str(), b"content");
-        command.upload.as_mut().unwrap().write = Some(write);
-        match self.run(Command::PutFile(command)) {
-            Ok(Reply::Upload(upload)) => Ok(upload.upload_id),
-            other => Err(other.unwrap_err().code().to_owned()),
-        }
-    }
-
     fn import(&mut self, id: &str, millis: u64, position: Position) -> Result<u64, String> {
-        self.put_write("root", write(with_origin(origin(id, millis, position))))
+        self.put_write("root", write(with_origin(origin(id, millis, position))), b"content")
     }
 
     fn import_marker(&mut self, id: &str, millis: u64, position: Position) -> Result<u64, String> {
@@ -103,14 +92,13 @@ fn only_an_administrator_writes_an_origin_and_only_a_valid_one() {
     let valid = origin("a", 5, NewerThan(0));
     let attributes = with_origin(valid.clone());
     let description = wire::Description { attributes: Some(attributes.clone()), ..Default::default() };
-    let create = change("big", None, Action::CreateMultipart(Default::default()));
-    let multipart_id = group.change_object("ada", create).unwrap().version;
+    let multipart_id = group.begin_multipart();
     let parts = vec![group.put_part(multipart_id, 1, 1), group.put_part(multipart_id, 2, 1)];
     let parts = Some(wire::CompleteMultipart { multipart_id, parts, digests: None });
     let complete = Action::CompleteImport(wire::CompleteImport { parts, origin: Some(valid.clone()) });
     let access_key = group.create_key("root", "/", Rights::ALL).unwrap();
     for user in ["ada", &access_key] {
-        assert_eq!(group.put_write(user, write(attributes.clone())).unwrap_err(), "E_DENIED");
+        assert_eq!(group.put_write(user, write(attributes.clone()), b"content").unwrap_err(), "E_DENIED");
         for action in [
             Action::ImportMarker(valid.clone()),
             Action::ImportMultipart(description.clone()),
@@ -123,9 +111,9 @@ fn only_an_administrator_writes_an_origin_and_only_a_valid_one() {
     }
     let source_version = group.change_object("root", change("big", None, complete)).unwrap().version;
     let copy = wire::CopyObject { source_key: "big".into(), source_version, description: Some(description) };
-    assert_eq!(group.change_object("ada", change("k", None, Action::CopyObject(copy))).unwrap_err(), "E_INVALID");
+    assert_eq!(group.change_key("k", None, Action::CopyObject(copy)).unwrap_err(), "E_INVALID");
     let by_path = wire::Write { by_path: Some(Default::default()), ..write(attributes) };
-    assert_eq!(group.put_write("ada", by_path).unwrap_err(), "E_INVALID");
+    assert_eq!(group.put_write("ada", by_path, b"content").unwrap_err(), "E_INVALID");
     for (id, millis) in [("null", 5), ("a\n", 5), ("a", u64::MAX)] {
         assert_eq!(group.import(id, millis, NewerThan(0)).unwrap_err(), "E_INVALID");
     }
@@ -168,7 +156,7 @@ fn import_adds_no_default_retention_and_undoes_no_local_lock() {
     group.change_object("root", change("k", Some(null), update.clone())).unwrap();
     assert_eq!(group.versions("ada")[0].attributes.retention.unwrap().until_wall_millis, 9);
 
-    group.change_object("ada", change("k", None, Action::SetLegalHold(true))).unwrap();
+    group.change_key("k", None, Action::SetLegalHold(true)).unwrap();
     assert_eq!(group.change_object("root", change("k", Some(null), update)).unwrap_err(), "E_PRECONDITION");
     assert_eq!(group.import("", 6, NewerThan(null)).unwrap_err(), "E_LOCKED");
     assert_eq!(group.import_marker("", 6, NewerThan(null)).unwrap_err(), "E_LOCKED");
@@ -216,7 +204,7 @@ fn listing_continues_after_a_deleted_imported_version() {
 fn copies_and_moves_keep_the_etag_and_duplicate_no_id() {
     let mut group = versioned();
     let moved = group.import("a", 5, NewerThan(0)).unwrap();
-    let copied = group.change_object("ada", copy("/ada/k", "/ada/copy")).unwrap().version;
+    let copied = group.copy_file("/ada/k", None, "/ada/copy").unwrap().version;
     assert_eq!(group.rename("ada", "/ada/k", "/ada/moved", false), "ok");
     assert_eq!(group.version_ids(), format!("{copied} a"));
     for object in group.versions("ada") {
@@ -254,7 +242,7 @@ fn lifecycle_counts_from_the_midnight_after_the_successor() {
 #[test]
 fn upgrade_remembers_earlier_imports_even_if_moved_or_deleted() {
     let mut group = TestGroup::at_level(levels::PREVIOUS_LEVEL);
-    group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
+    group.enable_versioning();
     group.import_all("abCd", NewerThan(0));
     group.delete_id("b");
     assert_eq!(group.rename("ada", "/ada/k", "/ada/moved", false), "ok");

@@ -37,19 +37,52 @@ impl TestGroup {
         outcome.refusal.clone().map_or(Ok(outcome), |refusal| Err(refusal.code))
     }
 
-    pub(crate) fn configure(&mut self, action: Action) {
-        self.change_object("ada", change("", None, action)).unwrap();
+    /// Changes `key` in the bucket `ada`, as its owner.
+    pub(crate) fn change_key(&mut self, key: &str, version: Option<u64>, action: Action) -> Result<Outcome, String> {
+        self.change_object("ada", change(key, version, action))
     }
 
-    pub(crate) fn put_key(&mut self, user: &str, key: &str, content: &[u8]) -> Result<u64, String> {
-        let mut command = self.put_command(user, path_of_key("ada", key).unwrap().as_str(), content);
-        let attributes = Some(wire::Attributes { digests: Some(Default::default()), ..Default::default() });
-        command.upload.as_mut().unwrap().write =
-            Some(wire::Write { key: key.into(), attributes, ..Default::default() });
+    pub(crate) fn delete_key(&mut self, key: &str, version: Option<u64>) -> Outcome {
+        self.change_key(key, version, Action::Delete(Unit {})).unwrap()
+    }
+
+    pub(crate) fn copy_file(&mut self, from: &str, from_version: Option<u64>, to: &str) -> Result<Outcome, String> {
+        let copy = wire::CopyFile { from: from.into(), from_version, to: to.into() };
+        self.change_key("", None, Action::CopyFile(copy))
+    }
+
+    pub(crate) fn configure(&mut self, action: Action) {
+        self.change_key("", None, action).unwrap();
+    }
+
+    pub(crate) fn enable_versioning(&mut self) {
+        self.configure(Action::SetVersioning(VersioningState::Enabled.into()));
+    }
+
+    pub(crate) fn with_versioning(mut self, is_enabled: bool) -> Self {
+        if is_enabled {
+            self.enable_versioning();
+        }
+        self
+    }
+
+    pub(super) fn put_write(&mut self, user: &str, write: wire::Write, content: &[u8]) -> Result<u64, String> {
+        let mut command = self.put_command(user, path_of_key("ada", &write.key).unwrap().as_str(), content);
+        command.upload.as_mut().unwrap().write = Some(write);
         match self.run(Command::PutFile(command)) {
             Ok(Reply::Upload(upload)) => Ok(upload.upload_id),
             other => Err(other.unwrap_err().code().to_owned()),
         }
+    }
+
+    pub(crate) fn put_key(&mut self, user: &str, key: &str, content: &[u8]) -> Result<u64, String> {
+        let attributes = Some(wire::Attributes { digests: Some(Default::default()), ..Default::default() });
+        self.put_write(user, wire::Write { key: key.into(), attributes, ..Default::default() }, content)
+    }
+
+    /// Begins a multipart upload of the key `big`, and returns its id.
+    pub(crate) fn begin_multipart(&mut self) -> u64 {
+        self.change_key("big", None, Action::CreateMultipart(Default::default())).unwrap().version
     }
 
     pub(crate) fn put_part(&mut self, multipart: u64, part_number: u32, size: u64) -> u64 {
@@ -77,6 +110,14 @@ impl TestGroup {
         self.check_accounts();
     }
 
+    /// The command with which a rule of the bucket `ada` removes one version of `key`.
+    pub(crate) fn expiry_command(&self, key: &str, version: u64, latest: bool) -> log::ExpireObjects {
+        let bucket = self.bucket("ada").id;
+        let revision = settings::configuration(&self.tables, bucket).unwrap().revision;
+        let versions = vec![log::ExpiredVersion { key: key.into(), version, latest }];
+        log::ExpireObjects { bucket_id: bucket.get(), revision, versions, ..Default::default() }
+    }
+
     /// Applies the history limits and lifecycle rules of the bucket `ada` once, as the leader would.
     pub(crate) fn apply_limits(&mut self) {
         let id = self.bucket("ada").id;
@@ -93,21 +134,15 @@ impl TestGroup {
 }
 
 pub(crate) fn versioned() -> TestGroup {
-    let mut group = TestGroup::new();
-    group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
-    group
-}
-
-pub(super) fn copy(from: &str, to: &str) -> Change {
-    change("", None, Action::CopyFile(wire::CopyFile { from: from.into(), from_version: None, to: to.into() }))
+    TestGroup::new().with_versioning(true)
 }
 
 #[test]
 fn shared_content_is_released_only_with_its_last_copy() {
     let mut group = TestGroup::new();
     group.put("ada", "/ada/source");
-    group.change_object("ada", copy("/ada/source", "/ada/one")).unwrap();
-    group.change_object("ada", copy("/ada/one", "/ada/two")).unwrap();
+    group.copy_file("/ada/source", None, "/ada/one").unwrap();
+    group.copy_file("/ada/one", None, "/ada/two").unwrap();
     assert_eq!(group.user("ada").used_bytes, 300);
     for (path, used, releases) in [("/ada/source", 200, 0), ("/ada/one", 100, 0), ("/ada/two", 0, 1)] {
         let readable = group.resolve("ada", path, None).unwrap();
@@ -122,13 +157,12 @@ fn shared_content_is_released_only_with_its_last_copy() {
 #[test]
 fn completing_keeps_the_chosen_parts_and_releases_the_others() {
     let mut group = TestGroup::new();
-    let create = change("big", None, Action::CreateMultipart(Default::default()));
-    let id = group.change_object("ada", create).unwrap().version;
+    let id = group.begin_multipart();
     let (last, replaced) = (group.put_part(id, 9, 7), group.put_part(id, 2, PART_BYTES_MIN));
     let (small, first) = (group.put_part(id, 5, 1), group.put_part(id, 2, PART_BYTES_MIN));
     let mut complete = |parts: &[u64]| {
         let action = wire::CompleteMultipart { multipart_id: id, parts: parts.to_vec(), digests: None };
-        group.change_object("ada", change("big", None, Action::CompleteMultipart(action))).map(|outcome| outcome.size)
+        group.change_key("big", None, Action::CompleteMultipart(action)).map(|outcome| outcome.size)
     };
     for (parts, code) in
         [(&[][..], "E_PART"), (&[last, first], "E_PART"), (&[replaced], "E_PART"), (&[small, last], "E_PART_TOO_SMALL")]
@@ -219,7 +253,7 @@ fn locked_version_survives_every_command_until_cluster_time_passes_its_retention
     assert_eq!(group.change_object("root", suspend).unwrap_err(), "E_BUCKET_STATE");
 
     group.put_key("ada", "d/f", b"newer").unwrap();
-    group.change_object("ada", change("d/f", None, Action::Delete(Unit {}))).unwrap();
+    group.delete_key("d/f", None);
     group.apply_limits();
     group.empty_trash_fully();
     assert_eq!(
@@ -259,9 +293,9 @@ fn manager_without_write_releases_the_hold_of_an_earlier_version() {
     assert_eq!(group.grant("ada", "/ada", "bob", Rights::READ.union(Rights::MANAGE)), "ok");
     let id = Some(group.put_small("ada", "/ada/f", b"old").get());
     group.put_small("ada", "/ada/f", b"new");
-    group.change_object("ada", change("f", id, Action::SetLegalHold(true))).unwrap();
+    group.change_key("f", id, Action::SetLegalHold(true)).unwrap();
     group.change_object("bob", change("f", id, Action::SetLegalHold(false))).unwrap();
-    group.change_object("ada", change("f", id, Action::Delete(Unit {}))).unwrap();
+    group.delete_key("f", id);
 }
 
 #[test]
@@ -272,7 +306,7 @@ fn history_limit_keeps_exactly_the_newest_versions_across_pages() {
         let ids: Vec<_> = (0..count).map(|_| group.put_key("ada", key, b"x").unwrap()).collect();
         kept.extend(ids.into_iter().rev().take(3));
     }
-    group.change_object("ada", change("never-written", None, Action::Delete(Unit {}))).unwrap();
+    group.delete_key("never-written", None);
     group.configure(Action::SetHistoryLimits(wire::HistoryLimits { versions_max: Some(2), age_millis_max: None }));
     group.apply_limits();
     assert_eq!(group.versions("ada").iter().map(|it| it.version.get()).collect::<Vec<_>>(), kept);
@@ -285,7 +319,7 @@ fn grantee_lists_only_granted_keys_and_cannot_displace_other_files() {
     for key in ["a", "p", "p-x", "p/", "p//x", "p/y", "p0", "q/../p/z", "z/w"] {
         group.put_key("ada", key, b"x").unwrap();
     }
-    group.change_object("ada", change("z/w", None, Action::Delete(Unit {}))).unwrap();
+    group.delete_key("z/w", None);
     assert_eq!(group.grant("ada", "/ada/p", "bob", Rights::LIST), "ok");
     assert_eq!(group.versions("bob").iter().map(|it| &it.key).collect::<Vec<_>>(), ["p", "p/", "p//x", "p/y"]);
     assert_eq!(group.put_key("bob", "a/b", b"x").unwrap_err(), "E_DENIED");
@@ -296,8 +330,8 @@ fn grantee_lists_only_granted_keys_and_cannot_displace_other_files() {
 fn deleting_a_bucket_releases_its_trash_directories_and_uploads() {
     let mut group = TestGroup::new();
     let delete_bucket = change("", None, Action::DeleteBucket(Unit {}));
-    let id = group.change_object("ada", change("big", None, Action::CreateMultipart(Default::default()))).unwrap();
-    group.put_part(id.version, 1, 5);
+    let id = group.begin_multipart();
+    group.put_part(id, 1, 5);
     group.put("ada", "/ada/d/e/f");
     assert_eq!(group.change_object("ada", delete_bucket.clone()).unwrap_err(), "E_NOT_EMPTY");
     assert_eq!(group.delete("ada", "/ada/d/e/f", false), "ok");

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use proptest::prelude::{Just, ProptestConfig, Strategy, any, prop, prop_oneof};
 use proptest::{prop_assert_eq, proptest};
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{CopyObject, ListObjectsRequest, Unit, VersioningState};
+use proto::objects::v1::{CopyObject, ListObjectsRequest, VersioningState};
 
-use super::objects::change;
 use crate::machine::fixture::TestGroup;
 use crate::objects::read::list;
 
@@ -97,19 +96,19 @@ fn apply(group: &mut TestGroup, model: &mut Model, number: usize, step: Step) {
             model.write(&key, group.put_key("ada", &key, &content).unwrap(), Some(content));
         }
         Step::Delete(key) => {
-            let outcome = group.change_object("ada", change(&key, None, Action::Delete(Unit {}))).unwrap();
+            let outcome = group.delete_key(&key, None);
             model.write(&key, outcome.version, None);
         }
         Step::DeleteVersion(number) => {
             let Some((key, version)) = model.pick(number) else { return };
             let id = if version.is_null { 0 } else { version.id };
-            group.change_object("ada", change(&key, Some(id), Action::Delete(Unit {}))).unwrap();
+            group.delete_key(&key, Some(id));
             model.keys.get_mut(&key).unwrap().retain(|other| other.id != version.id);
         }
         Step::Copy(number, key) => {
             let Some((source_key, source)) = model.pick(number).filter(|(_, it)| it.content.is_some()) else { return };
             let copy = CopyObject { source_key, source_version: source.id, description: None };
-            let outcome = group.change_object("ada", change(&key, None, Action::CopyObject(copy))).unwrap();
+            let outcome = group.change_key(&key, None, Action::CopyObject(copy)).unwrap();
             model.write(&key, outcome.version, source.content);
         }
         Step::Versioning(state) => {

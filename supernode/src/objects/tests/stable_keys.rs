@@ -4,10 +4,10 @@ use proto::metadata::{CONTENT_TYPE, MODIFIED_NANOS, S3_MD5, S3_MODIFIED};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{Attributes, Pair, Unit, VersioningState};
+use proto::objects::v1::{Attributes, Pair};
 use proto::objects::{alias, v1 as wire};
 
-use super::objects::change;
+use super::objects::versioned;
 use crate::files::read::list::{Listing, recursive};
 use crate::machine::fixture::TestGroup;
 use crate::model::names::below::KEYS_MAX;
@@ -20,12 +20,6 @@ fn with_keys(mut group: TestGroup, keys: &[&str]) -> TestGroup {
     for key in keys {
         group.put_key("ada", key, if key.ends_with('/') { b"" } else { key.as_bytes() }).unwrap();
     }
-    group
-}
-
-fn versioned() -> TestGroup {
-    let mut group = TestGroup::new();
-    group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
     group
 }
 
@@ -52,15 +46,10 @@ fn aliased(directory: &str, rest: &str) -> String {
     format!("/ada/{directory}/{}", alias(rest, 0))
 }
 
-fn delete_key(group: &mut TestGroup, key: &str) {
-    group.change_object("ada", change(key, None, Action::Delete(Unit {}))).unwrap();
-}
-
 #[test]
 fn file_that_keeps_its_alias_keeps_its_key() {
     let mut group = with_keys(TestGroup::new(), &["d/k", "d/k/x", "d//b"]);
-    let copy = wire::CopyFile { from: aliased("d", "k"), from_version: None, to: aliased("e", "k") };
-    assert_eq!(group.change_object("ada", change("", None, Action::CopyFile(copy))).unwrap().path, "/ada/e/k");
+    assert_eq!(group.copy_file(&aliased("d", "k"), None, &aliased("e", "k")).unwrap().path, "/ada/e/k");
     assert_eq!(group.rename("ada", &aliased("d", "k"), &aliased("e", "k"), false), "E_EXISTS");
     let below_itself = format!("{}/{}", aliased("d", "k"), alias("k", 0));
     assert_eq!(group.rename("ada", &aliased("d", "k"), &below_itself, false), "E_NOT_A_DIRECTORY");
@@ -76,7 +65,7 @@ fn trash_restores_keys_in_any_order() {
         for is_reversed in [false, true] {
             let mut group = with_keys(TestGroup::new(), &order);
             let mut items = order.map(|key| {
-                delete_key(&mut group, key);
+                group.delete_key(key, None);
                 group.newest_trash()
             });
             items.sort_by_key(|id| if is_reversed { u64::MAX - id } else { *id });
@@ -109,13 +98,13 @@ fn file_gets_its_name_when_the_directory_leaves_and_an_upload_replaces_it() {
 fn migration_keeps_earlier_keys_and_empty_directories() {
     let mut group = with_keys(TestGroup::at_level(old_levels::BUCKET_CONFIG), &["d//b", "d/k", "d/k/x"]);
     assert_eq!([group.make_directory("ada", "/ada/kept"), group.delete("ada", "/ada/d/k", true)], ["ok"; 2]);
-    delete_key(&mut group, "d//b");
+    group.delete_key("d//b", None);
     group.migrate(old_levels::STABLE_KEYS);
     let id = group.newest_trash();
     assert_eq!(restore(&mut group, id, "", ""), "ok");
     group.put_small("ada", "/ada/d/k", b"new");
     group.put_key("ada", "kept/x", b"x").unwrap();
-    delete_key(&mut group, "kept/x");
+    group.delete_key("kept/x", None);
     assert_eq!(objects(&group), ["d//b=d//b", "d/k=new"]);
     assert!(paths(&group).contains(&"/ada/kept".to_owned()));
 }
@@ -135,7 +124,7 @@ fn empty_marker_is_its_directory() {
             assert_eq!(group.delete("ada", path, recursive), code, "{path}");
         }
         assert_eq!(group.make_directory("ada", "/ada/s3"), "ok");
-        delete_key(&mut group, "s3/");
+        group.delete_key("s3/", None);
         assert_eq!(paths(&group), ["/ada/full", &aliased("full", "")]);
         let request = wire::ListObjectsRequest { bucket: "ada".into(), limit: 9, ..Default::default() };
         assert_eq!(list::objects(&group.tables, group.as_caller("ada"), &request).unwrap().0.len(), 1);
@@ -148,8 +137,8 @@ fn deleting_the_last_object_keeps_the_directories_that_a_user_made() {
     assert_eq!(["/ada/a/b", "/ada/later"].map(|path| group.make_directory("ada", path)), ["ok"; 2]);
     assert_eq!(group.delete("ada", "/ada/a/b", false), "ok");
     group.put_key("ada", "a/implied/x", b"x").unwrap();
-    delete_key(&mut group, "a/implied/x");
-    delete_key(&mut group, "later/x");
+    group.delete_key("a/implied/x", None);
+    group.delete_key("later/x", None);
     assert_eq!(paths(&group), ["/ada/a", "/ada/later"]);
 }
 
@@ -183,7 +172,7 @@ fn only_a_directory_with_too_many_histories_cannot_move_at_once() {
     for number in 0..=KEYS_MAX {
         let [many, new, gone] = ["many", "new", "gone"].map(|directory| format!("{directory}/{number}"));
         group = with_keys(group, &[&many, &many, &new, &gone, "gone/kept"]);
-        delete_key(&mut group, &gone);
+        group.delete_key(&gone, None);
     }
     let before = objects(&group);
     assert_eq!(group.rename("ada", "/ada/many", "/ada/to", false), "E_VERSIONED");
@@ -201,7 +190,7 @@ fn copy_by_key_finds_a_source_that_was_just_replaced() {
     let mut group = with_keys(group, &["source", "other"]);
     let mut copy = |source_version| {
         let copy = wire::CopyObject { source_key: "source".into(), source_version, description: None };
-        group.change_object("ada", change("copy", None, Action::CopyObject(copy))).map(drop)
+        group.change_key("copy", None, Action::CopyObject(copy)).map(drop)
     };
     assert_eq!([copy(other), copy(old)], [Err("E_NOT_FOUND".to_owned()), Ok(())]);
     assert_eq!(group.read("/ada/copy", None), Some(b"old".to_vec()));
@@ -263,13 +252,8 @@ fn copy_of_a_purged_version_that_awaits_its_release_is_refused() {
     let by_key = wire::CopyObject { source_key: "k".into(), source_version: purged, description: None };
     let by_path = wire::CopyFile { from: "/ada/k".into(), from_version: Some(purged), to: "/ada/copy".into() };
     for action in [Action::CopyObject(by_key), Action::CopyFile(by_path)] {
-        assert!(group.change_object("ada", change("copy", None, action)).is_err());
+        assert!(group.change_key("copy", None, action).is_err());
     }
-}
-
-fn restore_version(group: &mut TestGroup, path: &str, version: u64) -> Result<(), String> {
-    let copy = wire::CopyFile { from: path.into(), from_version: Some(version), to: path.into() };
-    group.change_object("ada", change("", None, Action::CopyFile(copy))).map(drop)
 }
 
 #[test]
@@ -279,14 +263,13 @@ fn versioned_file_and_directory_of_one_name_are_restored_in_any_order() {
             let mut group = versioned();
             let path = format!("/ada/{first}");
             let id = group.put_small("ada", &path, b"first").get();
-            let delete = change(first, (source == "trash").then_some(id), Action::Delete(Unit {}));
-            group.change_object("ada", delete).unwrap();
+            group.delete_key(first, (source == "trash").then_some(id));
             group.put_small("ada", &format!("/ada/{second}"), b"second");
             if source == "trash" {
                 let item = group.newest_trash();
                 assert_eq!(restore(&mut group, item, "", ""), "ok");
             } else {
-                restore_version(&mut group, &path, id).unwrap();
+                group.copy_file(&path, Some(id), &path).unwrap();
             }
             assert_eq!(paths(&group), ["/ada/d", "/ada/d/k", "/ada/d/k/x", &aliased("d", "k")]);
             assert!(objects(&group).contains(&format!("{first}=first")));
@@ -298,7 +281,7 @@ fn versioned_file_and_directory_of_one_name_are_restored_in_any_order() {
 fn snapshot_restores_a_file_below_a_versioned_file() {
     let mut group = with_keys(versioned(), &["d/k/x"]);
     group.snapshot("one");
-    delete_key(&mut group, "d/k/x");
+    group.delete_key("d/k/x", None);
     group.put_small("ada", "/ada/d/k", b"file");
     assert_eq!(group.begin_restore("one", "d/k/x", "").unwrap().restored_files, 1);
     assert_eq!(paths(&group), ["/ada/d", "/ada/d/k", "/ada/d/k/x", &aliased("d", "k")]);
@@ -309,11 +292,11 @@ fn versions_are_found_by_the_key_and_by_a_former_alias() {
     let mut group = with_keys(versioned(), &["d/k/x"]);
     let id = group.put_key("ada", "d/k", b"file").unwrap();
     assert_eq!(group.read("/ada/d/k", Some(id)), Some(b"file".to_vec()));
-    delete_key(&mut group, "d/k");
+    group.delete_key("d/k", None);
     let path = aliased("d", "k");
     let request = wire::ListObjectsRequest { path: path.clone(), limit: 9, versions: true, ..Default::default() };
     assert_eq!(list::objects(&group.tables, group.as_caller("ada"), &request).unwrap().0.len(), 2);
-    restore_version(&mut group, &path, id).unwrap();
+    group.copy_file(&path, Some(id), &path).unwrap();
     assert_eq!(objects(&group), ["d/k=file", "d/k deleted", "d/k=file", "d/k/x=d/k/x"]);
 }
 
@@ -321,6 +304,6 @@ fn versions_are_found_by_the_key_and_by_a_former_alias() {
 fn moved_directory_stays_implicit() {
     let mut group = with_keys(TestGroup::new(), &["d/x"]);
     assert_eq!(group.rename("ada", "/ada/d", "/ada/e", false), "ok");
-    delete_key(&mut group, "e/x");
+    group.delete_key("e/x", None);
     assert!(paths(&group).is_empty());
 }

@@ -12,7 +12,7 @@ use proto::names::v1::ListOrder;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{CopyFile, ListObjectsRequest, Pair, Tags, Unit, VersioningState};
+use proto::objects::v1::{CopyFile, ListObjectsRequest, Pair, Tags, Unit};
 
 use crate::core::page;
 use crate::files::read::details::add_details;
@@ -23,7 +23,6 @@ use crate::model::names::entry::{self, Entry};
 use crate::model::names::walk::Budget;
 use crate::mounts::read::nodes;
 use crate::objects::read::list::objects;
-use crate::objects::tests::objects::change;
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -180,7 +179,7 @@ fn check_diff(group: &TestGroup, (from, old): (&str, &Observation), (to, new): (
 
 fn apply(group: &mut TestGroup, taken: &mut Vec<(String, Observation)>, number: usize, step: Step) {
     let content = vec![number as u8; number + 1];
-    let mut change_key = |key: &str, action| drop(group.change_object("ada", change(key, None, action)));
+    let mut change_key = |key: &str, action| drop(group.change_key(key, None, action));
     match step {
         Step::DeleteKey(key) => change_key(&key, Action::Delete(Unit {})),
         Step::Tag(key) => change_key(
@@ -234,10 +233,8 @@ proptest! {
 
     #[test]
     fn snapshots_keep_their_state_and_all_space_returns(steps in prop::collection::vec(step(), 1..70), versioned in prop::bool::weighted(0.25)) {
-        let (mut group, mut taken) = (TestGroup::new(), Vec::new());
-        if versioned {
-            group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
-        }
+        let mut group = TestGroup::new().with_versioning(versioned);
+        let mut taken = Vec::new();
         for (number, step) in steps.into_iter().enumerate() {
             group.now += 1;
             apply(&mut group, &mut taken, number, step);

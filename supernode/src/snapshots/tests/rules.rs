@@ -5,8 +5,8 @@ use proto::buckets::v1::{BucketConfig, SnapshotLock};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
+use proto::objects::v1::Unit;
 use proto::objects::v1::change::Action as ObjectAction;
-use proto::objects::v1::{CopyFile, Unit};
 use proto::rights::Rights;
 use proto::snapshots::SNAPSHOTS_MAX;
 
@@ -94,8 +94,7 @@ fn nothing_changes_a_snapshot() {
     assert_eq!((names(&group), group.count("saved_entries")), (vec!["s".to_owned()], 0));
 
     group.put_small("ada", "/ada/f", b"new");
-    let copy = CopyFile { from: "/ada@s/f".into(), from_version: None, to: "/ada/g".into() };
-    group.change_object("ada", change("", None, ObjectAction::CopyFile(copy))).unwrap();
+    group.copy_file("/ada@s/f", None, "/ada/g").unwrap();
     assert_eq!(group.read("/ada/g", None).unwrap(), b"old");
 }
 
@@ -118,10 +117,7 @@ fn a_default_key_cannot_delete_and_nobody_deletes_a_locked_snapshot() {
         ["E_LOCKED"; 2]
     );
     assert_eq!(group.change("root", Change::DeleteBucket("ada".into())), "E_NOT_EMPTY");
-    assert_eq!(
-        group.change_object("ada", change("", None, ObjectAction::DeleteBucket(Unit {}))).unwrap_err(),
-        "E_NOT_EMPTY"
-    );
+    assert_eq!(group.change_key("", None, ObjectAction::DeleteBucket(Unit {})).unwrap_err(), "E_NOT_EMPTY");
     group.now = HOUR;
     group.delete_snapshot("ada", "s").unwrap();
     assert_eq!(group.change("root", Change::DeleteBucket("ada".into())), "ok");

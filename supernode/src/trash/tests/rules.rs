@@ -4,8 +4,7 @@ use proto::buckets::v1::BucketConfig;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
-use proto::objects::v1::change::Action;
-use proto::objects::v1::{Change, CopyFile, Description, VersioningState, Write};
+use proto::objects::v1::VersioningState;
 use proto::rights::Rights;
 use raft_server::row::{self, sql};
 
@@ -55,23 +54,10 @@ fn refusal(group: &mut TestGroup, user: &str, path: &str, size: usize) -> String
     group.run(Command::PutFile(command)).unwrap_err().to_string()
 }
 
-/// Returns the version of the outcome.
-fn change(group: &mut TestGroup, key: &str, action: Action) -> u64 {
-    let changes = vec![Change { bucket: "ada".into(), key: key.into(), action: Some(action), ..Change::default() }];
-    let caller = Some(group.caller("ada"));
-    let command = log::ChangeObjects { caller, changes, trash_keep_millis: KEEP_MILLIS, ..Default::default() };
-    let Ok(Reply::ObjectsChanged(reply)) = group.run(Command::ChangeObjects(command)) else { panic!("refused") };
-    assert_eq!(reply.outcomes[0].refusal, None);
-    reply.outcomes[0].version
-}
-
 /// Uploads a part of 100 bytes.
 fn put_part(group: &mut TestGroup) {
-    let id = change(group, "big", Action::CreateMultipart(Description::default()));
-    let write = Some(Write { key: "big".into(), multipart_id: Some(id), part_number: 1, ..Write::default() });
-    let opening = log::OpenUpload { write, ..group.open_command("ada", "/ada/big") };
-    let upload = group.open_with(opening).unwrap();
-    assert_eq!(group.publish(upload, 100), "ok");
+    let multipart = group.begin_multipart();
+    group.put_part(multipart, 1, 100);
 }
 
 #[test]
@@ -85,8 +71,7 @@ fn every_kind_of_write_purges_only_the_oldest_trash_that_it_needs() {
     assert_eq!(trash(&group).len(), 5, "refused and unfinished writes purge nothing");
     assert_eq!(group.publish(opened, 100), "ok");
     assert_eq!(group.try_put("ada", "/ada/inline", 100), "ok");
-    let copy = CopyFile { from: "/ada/inline".into(), to: "/ada/copy".into(), ..CopyFile::default() };
-    change(&mut group, "", Action::CopyFile(copy));
+    group.copy_file("/ada/inline", None, "/ada/copy").unwrap();
     put_part(&mut group);
     assert_eq!(trash(&group), ["/ada/e"]);
     assert_eq!(purges(&group), ["a", "b", "c", "d"].map(|name| format!("ada /ada/{name} size=100 quota=bucket")));

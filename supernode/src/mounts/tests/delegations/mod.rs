@@ -8,10 +8,9 @@ use proto::buckets::v1::change_snapshot_request::Action as SnapshotAction;
 use proto::mounts::v1::DelegationKind::{self, Create, Read, WriteBack};
 use proto::names_log::v1::change_access::Change as AccessChange;
 use proto::names_log::v1::change_delegations::Change as DelegationChange;
-use proto::objects::v1::change::Action as ObjectAction;
 use proto::rights::Rights;
 
-use super::leases::{WRITERS, by_key, leased};
+use super::leases::{WRITERS, leased};
 use super::*;
 use crate::model::delegations::table;
 use crate::model::upgrade::old_levels;

@@ -1,9 +1,6 @@
 //! Which commands and queries recall a delegation.
 
-use proto::objects::v1::CopyFile;
-
 use super::*;
-use crate::model::buckets::{bucket, settings};
 use crate::model::delegations::queries::{Extent, check_read};
 use crate::model::upgrade::old_levels;
 use crate::mounts::tests::uploads::opening;
@@ -28,10 +25,7 @@ fn every_writer_recalls_and_succeeds_after_the_return() {
 #[test]
 fn lifecycle_rule_recalls() {
     let mut group = delegated(Read);
-    let versions = vec![log::ExpiredVersion { key: "up/d/f".into(), version: 5, latest: true }];
-    let bucket = group.bucket("ada").id;
-    let revision = settings::configuration(&group.tables, bucket).unwrap().revision;
-    let expiry = log::ExpireObjects { bucket_id: bucket.get(), revision, versions, ..Default::default() };
+    let expiry = group.expiry_command("up/d/f", 5, true);
     assert_eq!(group.code(Command::ExpireObjects(expiry)), "E_BUSY");
     assert!(group.node("/ada/up/d/f").is_some());
 }
@@ -60,8 +54,7 @@ fn denied_and_unrelated_changes_recall_nothing() {
 }
 
 fn copy_from(group: &mut TestGroup, from: &str) -> String {
-    let copy = CopyFile { from: from.into(), from_version: None, to: "/ada/copy".into() };
-    by_key(group, "", None, ObjectAction::CopyFile(copy))
+    group.copy_file(from, None, "/ada/copy").err().unwrap_or("ok".into())
 }
 
 type Request = fn(&mut TestGroup) -> String;

@@ -8,10 +8,7 @@ use crate::uploads::apply::mount_upload;
 #[test]
 fn every_request_follows_a_rotated_log() {
     for is_versioned in [false, true] {
-        let mut group = TestGroup::with_file(&["/ada/d/log"]);
-        if is_versioned {
-            group.configure(ObjectAction::SetVersioning(VersioningState::Enabled.into()));
-        }
+        let mut group = TestGroup::with_file(&["/ada/d/log"]).with_versioning(is_versioned);
         for (from, to) in [("/ada/d/log", "/ada/d/log.1"), ("/ada/d/log.1", "/ada/e/log.2")] {
             group.put_small("ada", from, b"old");
             assert_eq!(group.rename("ada", from, to, false), "ok");

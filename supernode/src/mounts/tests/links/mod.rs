@@ -7,7 +7,6 @@ mod writes;
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::ids::VersionId;
-use proto::objects::v1::VersioningState;
 use proto::objects::v1::change::Action as ObjectAction;
 use proto::rights::Rights;
 

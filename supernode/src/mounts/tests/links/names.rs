@@ -5,7 +5,6 @@ use proto::mounts::LINKS_MAX;
 
 use super::*;
 use crate::model::upgrade::old_levels;
-use crate::objects::tests::objects::change;
 use crate::trash::tests::trash_parts::restore;
 
 fn newest_trash(group: &TestGroup) -> u64 {
@@ -51,11 +50,8 @@ fn restored_name_is_a_separate_file_if_the_content_has_changed() {
 
 #[test]
 fn link_and_unlink_leave_no_more_than_a_rename() {
-    for versioning in [VersioningState::Off, VersioningState::Enabled] {
-        let mut group = TestGroup::with_file(&["/ada/tmp"]);
-        if versioning == VersioningState::Enabled {
-            group.configure(ObjectAction::SetVersioning(versioning.into()));
-        }
+    for is_versioned in [false, true] {
+        let mut group = TestGroup::with_file(&["/ada/tmp"]).with_versioning(is_versioned);
         for (from, to) in [("/ada/tmp", "/ada/new"), ("/ada/new", "/ada/cur")] {
             assert_eq!(group.link(SHARED, from, to), "ok");
             assert_eq!(group.remove_link(from), 1);
@@ -130,11 +126,10 @@ fn names_of_a_file_agree_after_random_changes() {
         let [from, to] = [(); 2].map(|()| paths[random.below(5) as usize]);
         let key = &from["/ada/".len()..];
         if step == 150 {
-            group.configure(ObjectAction::SetVersioning(VersioningState::Enabled.into()));
+            group.enable_versioning();
         }
         group.make_directory("ada", "/ada/d");
         let version = group.node(from).map_or(0, |node| node.entry.unwrap().version);
-        let delete = |key: &str, version| change(key, version, ObjectAction::Delete(Default::default()));
         match random.below(12) {
             _ if version == 0 && group.node(to).is_some() => drop(group.link(SHARED, to, from)),
             _ if version == 0 => drop(group.put_key("ada", key, b"new")),
@@ -143,14 +138,14 @@ fn names_of_a_file_agree_after_random_changes() {
             3 => drop(group.remove_link(from)),
             4 => drop(group.write(SHARED, from, group.inode(from).number, b"earlier mount")),
             5 => drop(group.set_attributes(SHARED, from, &[("step", &step.to_string())], &[])),
-            6 => drop(group.change_object("ada", delete(key, Some(version)))),
+            6 => drop(group.change_key(key, Some(version), ObjectAction::Delete(Default::default()))),
             7 => drop(group.delete("ada", "/ada/d", true)),
             8 => drop(group.begin_restore("s", key, "")),
             // The file has an alias while a directory takes its name.
             9 => {
                 let below = format!("{key}/below");
                 group.put_key("ada", &below, b"").unwrap();
-                group.change_object("ada", delete(&below, None)).unwrap();
+                group.delete_key(&below, None);
             }
             _ => assert_eq!(group.act_in_place(SHARED, append_to(group.target(from, group.shared_number(from)))), "ok"),
         }

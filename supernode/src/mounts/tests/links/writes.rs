@@ -4,7 +4,6 @@ use proto::mounts::v1::Growth;
 use proto::objects::v1::ObjectLock;
 
 use super::*;
-use crate::objects::tests::objects::change;
 
 const NAMES: [&str; 2] = ["/ada/d/f", "/ada/e/g"];
 
@@ -45,13 +44,13 @@ fn quota_and_disposal_apply_to_every_name() {
 #[test]
 fn growth_supersedes_the_version_at_each_name_unless_that_is_held() {
     let mut group = TestGroup::with_file(&NAMES);
-    group.configure(ObjectAction::SetVersioning(VersioningState::Enabled.into()));
+    group.enable_versioning();
     group.configure(ObjectAction::SetObjectLock(ObjectLock::default()));
     let append = append_to(Target { growth: Growth::Interim.into(), ..group.target(NAMES[0], CHOSEN) });
     assert_eq!([(); 3].map(|()| group.act_in_place(SHARED, append.clone())), ["ok"; 3]);
     assert_eq!(group.count("history"), 2);
     let held = group.entry(NAMES[1]).version;
-    group.change_object("ada", change("e/g", None, ObjectAction::SetLegalHold(true))).unwrap();
+    group.change_key("e/g", None, ObjectAction::SetLegalHold(true)).unwrap();
     assert_eq!(group.act_in_place(SHARED, append), "ok");
     assert_eq!([group.count("history"), group.count(&format!("history WHERE version_id = {held}"))], [3, 1]);
 }

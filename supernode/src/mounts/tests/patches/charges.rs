@@ -1,8 +1,6 @@
 //! What the versions cost that edits leave behind, and when they go.
 
 use proto::names::v1::{ByteRanges, KeptContent};
-use proto::objects::v1::VersioningState;
-use proto::objects::v1::change::Action as ObjectAction;
 
 use super::*;
 use crate::machine::fixture::KEEP_MILLIS;
@@ -16,10 +14,10 @@ const SIZE: u64 = 100_000;
 pub(super) const WEEK_MILLIS: u64 = 7 * 24 * HOUR_MILLIS;
 
 impl Site {
-    fn with_database() -> Self {
+    fn with_database(is_versioned: bool) -> Self {
         let mut site = Self::new(TestGroup::new());
         site.upload(DATABASE, &vec![0; SIZE as usize]);
-        site
+        Self { group: site.group.with_versioning(is_versioned), ..site }
     }
 
     /// Overwrites 100 bytes. The mount discards the replaced version only if `discards`.
@@ -64,10 +62,7 @@ impl Site {
 #[test]
 fn small_commits_cost_their_own_bytes_in_the_trash_the_history_and_snapshots() {
     for (versioning, has_snapshot) in [(false, false), (false, true), (true, false), (true, true)] {
-        let mut site = Site::with_database();
-        if versioning {
-            site.group.configure(ObjectAction::SetVersioning(VersioningState::Enabled.into()));
-        }
+        let mut site = Site::with_database(versioning);
         site.group.put("ada", "/ada/deleted");
         site.group.delete("ada", "/ada/deleted", false);
         site.set_quota(SIZE + 5000);
@@ -92,7 +87,7 @@ fn small_commits_cost_their_own_bytes_in_the_trash_the_history_and_snapshots() {
 
 #[test]
 fn kept_version_pays_once_for_the_bytes_that_discarded_versions_have_changed() {
-    let mut site = Site::with_database();
+    let mut site = Site::with_database(false);
     site.commit(0, false);
     (0..20).for_each(|number| site.commit(number % 2 * 5000, true));
     assert_eq!(site.used(), SIZE + 200);
@@ -100,7 +95,7 @@ fn kept_version_pays_once_for_the_bytes_that_discarded_versions_have_changed() {
 
 #[test]
 fn version_costs_its_whole_size_once_nothing_later_pays_for_it() {
-    let mut site = Site::with_database();
+    let mut site = Site::with_database(false);
     site.commit(0, false);
     site.commit(1000, false);
     site.group.delete("ada", DATABASE, false);
@@ -113,7 +108,7 @@ fn version_costs_its_whole_size_once_nothing_later_pays_for_it() {
 
 #[test]
 fn fold_charges_the_chunks_that_it_rewrites_and_intermediate_states_go_before_deleted_files() {
-    let mut site = Site::with_database();
+    let mut site = Site::with_database(false);
     site.group.put("ada", "/ada/deleted");
     site.group.delete("ada", "/ada/deleted", false);
     site.set_quota(2 * SIZE + 500);
@@ -130,7 +125,7 @@ fn fold_charges_the_chunks_that_it_rewrites_and_intermediate_states_go_before_de
 
 #[test]
 fn fold_charges_only_the_rewritten_chunks_if_the_cluster_reports_their_size() {
-    let mut site = Site::with_database();
+    let mut site = Site::with_database(false);
     site.chunk_bytes = Some(4096);
     site.commit(10_000, false);
     site.begin_idle_folds();
@@ -141,10 +136,7 @@ fn fold_charges_only_the_rewritten_chunks_if_the_cluster_reports_their_size() {
 #[test]
 fn intermediate_states_are_thinned_to_one_per_hour_and_then_one_per_day() {
     for versioning in [false, true] {
-        let mut site = Site::with_database();
-        if versioning {
-            site.group.configure(ObjectAction::SetVersioning(VersioningState::Enabled.into()));
-        }
+        let mut site = Site::with_database(versioning);
         for _ in 0..3 * 24 * 3 {
             site.commit(0, false);
             site.group.now += HOUR_MILLIS / 3;
@@ -158,7 +150,7 @@ fn intermediate_states_are_thinned_to_one_per_hour_and_then_one_per_day() {
 
 #[test]
 fn update_shares_the_chunks_that_it_has_kept_from_the_replaced_file_only() {
-    let mut site = Site::with_database();
+    let mut site = Site::with_database(false);
     let other = site.group.put("ada", "/ada/other");
     let mut update = |base: Option<VersionId>| {
         let base = base.map_or(site.group.entry(DATABASE).version, VersionId::get);
@@ -178,7 +170,7 @@ fn update_needs_room_in_the_quota_for_one_chunk_of_its_file() {
     const MIB: u64 = 1 << 20;
     for (level, fits) in [(old_levels::SPACE_RULES, false), (levels::FOLD_RULES, true)] {
         let mut site = Site::new(TestGroup::at_level(level));
-        site.group.configure(ObjectAction::SetVersioning(VersioningState::Enabled.into()));
+        site.group.enable_versioning();
         let upload = site.group.open("ada", DATABASE);
         assert_eq!(site.group.publish(upload, 40 * MIB), "ok");
         site.set_quota(42 * MIB);
@@ -197,7 +189,7 @@ fn update_needs_room_in_the_quota_for_one_chunk_of_its_file() {
 
 #[test]
 fn appended_blob_counts_once_against_the_quota() {
-    let mut site = Site::with_database();
+    let mut site = Site::with_database(false);
     site.set_quota(SIZE + 1500);
     site.append_blob(DATABASE, &[1; 1000]).unwrap();
     assert_eq!(site.used(), SIZE + 1000);

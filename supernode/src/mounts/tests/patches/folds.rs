@@ -3,8 +3,8 @@
 use common::ids::VersionId;
 use proto::mounts::v1::Growth;
 use proto::objects::PART_BYTES_MIN;
+use proto::objects::v1::CompleteMultipart;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{CompleteMultipart, VersioningState};
 use proto::rights::Rights;
 
 use super::{CLUSTER, LOG, Site, range};
@@ -16,7 +16,6 @@ use crate::model::trash::purger::Scope;
 use crate::model::versions::locate::Reading;
 use crate::mounts::tests::digest;
 use crate::mounts::tests::purges::scope_of;
-use crate::objects::tests::objects::change;
 use crate::replication::tests::World;
 
 fn with_appended_log(group: TestGroup) -> Site {
@@ -109,7 +108,7 @@ fn fold_prefers_the_cluster_of_the_base_and_waits_for_copies_in_an_asynchronous_
 #[test]
 fn short_space_folds_the_history_too() {
     let mut site = Site::with_log(TestGroup::new());
-    site.group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
+    site.group.enable_versioning();
     let versions = [b"a", b"b", b"c"].map(|line| site.append(line, Growth::None));
     site.bytes_max = 0;
     while site.poll(site.planner(None)) > 0 {
@@ -123,8 +122,7 @@ fn short_space_folds_the_history_too() {
 #[test]
 fn multipart_object_is_patched_across_its_parts_and_stays_readable_in_a_snapshot() {
     let mut site = Site::new(TestGroup::new());
-    let create = change("big", None, Action::CreateMultipart(Default::default()));
-    let multipart_id = site.group.change_object("ada", create).unwrap().version;
+    let multipart_id = site.group.begin_multipart();
     let mut expected = Vec::new();
     let mut parts = Vec::new();
     for (number, size) in [(1, PART_BYTES_MIN), (2, 7)] {
@@ -133,7 +131,7 @@ fn multipart_object_is_patched_across_its_parts_and_stays_readable_in_a_snapshot
         parts.push(id);
     }
     let complete = Action::CompleteMultipart(CompleteMultipart { multipart_id, parts, digests: None });
-    site.group.change_object("ada", change("big", None, complete)).unwrap();
+    site.group.change_key("big", None, complete).unwrap();
     site.send(site.patch("/ada/big", vec![range(PART_BYTES_MIN - 1, b"xy")])).unwrap();
     expected[PART_BYTES_MIN as usize - 1..][..2].copy_from_slice(b"xy");
     assert!(site.read("/ada/big", None).unwrap() == expected);

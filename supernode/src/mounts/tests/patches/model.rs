@@ -5,13 +5,10 @@ use std::collections::BTreeMap;
 use proptest::prelude::{Just, ProptestConfig, Strategy, any, prop, prop_oneof, proptest};
 use proto::mounts::v1::{Growth, Patch};
 use proto::names::v1::PatchRange;
-use proto::objects::v1::CopyFile;
-use proto::objects::v1::change::Action;
 
 use super::{Site, range};
 use crate::machine::fixture::TestGroup;
 use crate::model::versions::locate::Reading;
-use crate::objects::tests::objects::change;
 
 const PATHS: [&str; 2] = ["/ada/a", "/ada/b"];
 
@@ -104,8 +101,7 @@ impl Model {
             }
             Step::Copy(age) => {
                 let Some((id, (from, bytes))) = self.versions.iter().nth_back(age) else { return };
-                let copy = CopyFile { from: (*from).into(), from_version: Some(*id), to: path.into() };
-                if site.group.change_object("ada", change("", None, Action::CopyFile(copy))).is_ok() {
+                if site.group.copy_file(from, Some(*id), path).is_ok() {
                     file.clone_from(bytes);
                 }
             }

@@ -1,25 +1,17 @@
 //! Thinning takes no save, no version under object lock, and nothing that an earlier feature level has marked (P6).
 
 use consensus::FeatureLevel;
+use proto::objects::v1::ObjectLock;
 use proto::objects::v1::change::Action as ObjectAction;
-use proto::objects::v1::{ObjectLock, VersioningState};
 
 use super::charges::{DATABASE, WEEK_MILLIS};
 use super::*;
-use crate::objects::tests::objects::change;
 
 impl Site {
     fn at_level(level: FeatureLevel, has_versioning: bool) -> Self {
-        let mut site = Self::new(TestGroup::at_level(level));
-        if has_versioning {
-            site.turn_on_versioning();
-        }
+        let mut site = Self::new(TestGroup::at_level(level).with_versioning(has_versioning));
         site.upload(DATABASE, &[0; 2000]);
         site
-    }
-
-    fn turn_on_versioning(&mut self) {
-        self.group.configure(ObjectAction::SetVersioning(VersioningState::Enabled.into()));
     }
 
     /// Overwrites a byte through a new open file.
@@ -60,7 +52,7 @@ fn upload_stays_a_save_after_the_version_before_it_is_deleted() {
     let base = site.stored.keys().next().unwrap().get();
     command.items[0].kept = Some(proto::names::v1::KeptContent { base, ranges, chunk_bytes: 0 });
     assert_eq!(site.group.run_publish(command), "ok");
-    site.group.change_object("ada", change("db", Some(deleted), ObjectAction::Delete(Default::default()))).unwrap();
+    site.group.delete_key("db", Some(deleted));
     site.send(site.appending(DATABASE, b"line", Growth::Appended)).unwrap();
     site.count_kept_after(2 * HOUR_MILLIS);
     assert_eq!(site.group.count(&format!("history WHERE version_id = {}", update.version().get())), 1);
@@ -86,7 +78,7 @@ fn object_lock_stops_the_thinning_of_existing_states() {
     for had_versioning in [false, true] {
         let mut site = Site::at_level(levels::LATEST, had_versioning);
         (0..5).for_each(|_| site.commit(0, false));
-        site.turn_on_versioning();
+        site.group.enable_versioning();
         site.group.configure(ObjectAction::SetObjectLock(ObjectLock::default()));
         assert_eq!(site.count_kept_after(WEEK_MILLIS / 2), 5);
     }

@@ -4,20 +4,14 @@ use proto::mounts::v1::{Growth, Patch};
 use proto::mounts::{PATCH_BYTES_MAX, PATCH_RANGES_MAX};
 use proto::names::v1::PatchRange;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{DefaultRetention, ObjectLock, VersioningState};
+use proto::objects::v1::{DefaultRetention, ObjectLock};
 use proto::rights::Rights;
 
 use super::{LOG, Site, range, window_at};
 use crate::changes::tests::Watcher;
 use crate::machine::fixture::TestGroup;
 use crate::mounts::tests::digest;
-use crate::objects::tests::objects::change;
-
-fn versioned() -> TestGroup {
-    let mut group = TestGroup::new();
-    group.configure(Action::SetVersioning(VersioningState::Enabled.into()));
-    group
-}
+use crate::objects::tests::objects::versioned;
 
 #[test]
 fn disjoint_patches_merge_and_overlaps_and_truncations_conflict() {
@@ -67,7 +61,7 @@ fn appends_leave_one_earlier_version_and_superseded_ones_stay_readable_until_the
         assert_eq!(site.group.user("ada").used_bytes, 13, "the earlier version shares all of its bytes");
 
         let version = (site.group.count("history") > 0).then_some(last);
-        site.group.change_object("ada", change("log", version, Action::Delete(Default::default()))).unwrap();
+        site.group.delete_key("log", version);
         site.group.empty_trash_fully();
         assert_eq!(site.read(LOG, Some(superseded)), None);
         site.assert_no_patches();
@@ -80,7 +74,7 @@ fn deleting_the_latest_version_destroys_its_patches_and_keeps_those_of_the_histo
     site.append(b"a", Growth::None);
     let superseded = site.append(b"b", Growth::Interim);
     let latest = site.append(b"c", Growth::Appended);
-    site.group.change_object("ada", change("log", Some(latest), Action::Delete(Default::default()))).unwrap();
+    site.group.delete_key("log", Some(latest));
     site.group.empty_trash_fully();
     assert_eq!((site.read(LOG, Some(superseded)), site.group.count("patches")), (None, 1));
     site.append(b"d", Growth::Appended);
@@ -99,7 +93,7 @@ fn object_lock_keeps_every_version_except_an_interim_one_whose_bytes_stay_locked
     let closed = site.append(b"b", Growth::Interim);
     assert_eq!(site.append(b"", Growth::Appended), closed);
     let held = site.append(b"c", Growth::Interim);
-    site.group.change_object("ada", change("log", None, Action::SetLegalHold(true))).unwrap();
+    site.group.change_key("log", None, Action::SetLegalHold(true)).unwrap();
     let overwritten = site.append(b"d", Growth::Interim);
     let mut false_claim = site.patch(LOG, vec![range(0, b"x")]);
     false_claim.target.as_mut().unwrap().set_growth(Growth::Interim);

@@ -3,7 +3,6 @@
 use proto::rights::Rights;
 
 use super::*;
-use crate::model::buckets::{bucket, settings};
 
 const CASES: [(bool, Deletion); 3] = [(true, Deletion::Command), (true, Deletion::Mount), (false, Deletion::Mount)];
 
@@ -178,14 +177,8 @@ fn restore_reports_a_file_that_was_purged_between_its_steps() {
 
 /// Removes an earlier version of `sub/f`, as a limit on the history does.
 fn expire_version(group: &mut TestGroup, version: u64) {
-    let bucket = group.bucket("ada").id;
-    let expiry = log::ExpireObjects {
-        bucket_id: bucket.get(),
-        revision: settings::configuration(&group.tables, bucket).unwrap().revision,
-        versions: vec![log::ExpiredVersion { key: "home/sub/f".into(), version, latest: false }],
-        trash_keep_millis: KEEP_MILLIS,
-        ..Default::default()
-    };
+    let expiry =
+        log::ExpireObjects { trash_keep_millis: KEEP_MILLIS, ..group.expiry_command("home/sub/f", version, false) };
     group.run(Command::ExpireObjects(expiry)).unwrap();
 }
 

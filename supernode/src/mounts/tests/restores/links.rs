@@ -84,7 +84,7 @@ fn single_names_return_as_links_from_the_trash_and_the_history() {
         NAMES.iter().for_each(|path| assert_eq!(group.delete("ada", path, false), "ok"));
         for (path, version) in NAMES.into_iter().zip(versions) {
             if is_versioned {
-                group.restore_version(path, version);
+                group.copy_file(path, Some(version), path).unwrap();
             } else {
                 group.restore_all(path, "", "");
             }

@@ -5,14 +5,13 @@ mod links;
 mod parents;
 
 use proto::metadata::{ACL, MODE, MODIFIED_NANOS, UID};
+use proto::objects::v1::VersioningState;
 use proto::objects::v1::change::Action as ObjectAction;
-use proto::objects::v1::{CopyFile, VersioningState};
 
 use super::*;
 use crate::model::names::former::Former;
 use crate::model::trash::series::{Open, Series};
 use crate::model::write::restore_content::Progress;
-use crate::objects::tests::objects::change;
 use crate::trash::tests::trash_parts::restore;
 
 const PRIVATE: [(&str, &str); 4] =
@@ -46,10 +45,7 @@ pub(super) fn read_tables(tables: &Connection) -> rusqlite::Result<()> {
 impl TestGroup {
     /// A group with [`FILES`] in [`DIRECTORIES`], each of which is private in its own way.
     fn with_home(is_versioned: bool) -> Self {
-        let mut group = Self::new();
-        if is_versioned {
-            group.configure(ObjectAction::SetVersioning(VersioningState::Enabled.into()));
-        }
+        let mut group = Self::new().with_versioning(is_versioned);
         FILES.iter().for_each(|path| _ = group.put("ada", path));
         for path in DIRECTORIES {
             group.make_directory("ada", path);
@@ -121,10 +117,5 @@ impl TestGroup {
         let last = (1..100).map(|_| self.restore_step(path, "", to)).find(|restored| !restored.unfinished).unwrap();
         assert!(last.incomplete, "{path} counts as complete");
         assert_eq!(self.restore_step(path, "", to), last);
-    }
-
-    fn restore_version(&mut self, path: &str, version: u64) {
-        let copy = CopyFile { from: path.into(), from_version: Some(version), to: path.into() };
-        self.change_object("ada", change("", None, ObjectAction::CopyFile(copy))).unwrap();
     }
 }

@@ -1,7 +1,6 @@
 //! The attributes of the directories that a restore or a copy creates or meets.
 
 use proto::names::v1::ExistingDirectory;
-use proto::objects::v1::Unit;
 
 use super::*;
 
@@ -44,9 +43,9 @@ fn parents_return_from_the_history_after_the_trash_has_expired() {
             if removes_marker {
                 let query = "SELECT version_id FROM history WHERE key = 'home/sub/f' AND marker";
                 let marker = row::one(&group.tables, query, []).unwrap();
-                group.change_object("ada", change("home/sub/f", Some(marker), ObjectAction::Delete(Unit {}))).unwrap();
+                group.delete_key("home/sub/f", Some(marker));
             } else {
-                group.restore_version(FILE, version);
+                group.copy_file(FILE, Some(version), FILE).unwrap();
             }
             assert_eq!(group.attributes(&PARENTS), before, "{deletion:?}");
             group.check_accounts();
@@ -120,7 +119,7 @@ fn restored_version_inherits_nothing() {
     let mut group = TestGroup::with_home(true);
     let before = group.entry(FILE);
     group.delete("ada", FILE, false);
-    group.restore_version(FILE, before.version);
+    group.copy_file(FILE, Some(before.version), FILE).unwrap();
     assert_eq!(group.entry(FILE).metadata, before.metadata);
 }
 
