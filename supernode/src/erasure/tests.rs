@@ -27,14 +27,7 @@ const NARROW: Option<Code> = Some(Code { data: 2, parity: 1 });
 const OFF: Option<Code> = Some(Code { data: 0, parity: 0 });
 
 fn set(group: &mut TestGroup, name: &str, erasure: Option<Code>, erasure_after_millis: Option<u64>) -> String {
-    let config = Some(BucketConfig { erasure, erasure_after_millis, ..BucketConfig::default() });
-    let caller = Some(group.caller("root"));
-    group.code(Command::ConfigureBucket(log::ConfigureBucket {
-        caller,
-        name: name.into(),
-        config,
-        ..Default::default()
-    }))
+    group.configure_bucket("root", name, BucketConfig { erasure, erasure_after_millis, ..BucketConfig::default() })
 }
 
 fn report(states: &[NodeState], erasure: Option<ClusterReport>) -> ReportView {
@@ -102,10 +95,7 @@ fn acceptance_reaches_the_clusters_and_ends_with_the_code() {
         (None, Some(false), (false, true)),
     ] {
         let before = Policies::read(&group.tables).unwrap().revision;
-        let config = Some(BucketConfig { erasure, accept_lower_tolerance, ..BucketConfig::default() });
-        let caller = Some(group.caller("root"));
-        let command = log::ConfigureBucket { caller, name: "ada".into(), config, ..Default::default() };
-        assert_eq!(group.code(Command::ConfigureBucket(command)), "ok");
+        group.set_bucket(BucketConfig { erasure, accept_lower_tolerance, ..BucketConfig::default() });
         let is_announced = Policies::read(&group.tables).unwrap().revision > before;
         assert_eq!((settings::of_bucket(&group.tables, id).unwrap().accept_lower_tolerance, is_announced), expected);
     }
@@ -174,10 +164,8 @@ fn two_parity_fragments_or_three_copies_promise_two_failures() {
     for (name, erasure, copies, found) in
         [("bob", NARROW, 2, false), ("bob", WIDE, 2, true), ("bob", OFF, 2, false), ("ada", OFF, 3, true)]
     {
-        let config = Some(BucketConfig { erasure, copies: Some(copies), ..BucketConfig::default() });
-        let caller = Some(group.caller("root"));
-        let command = log::ConfigureBucket { caller, name: name.into(), config, ..Default::default() };
-        assert_eq!(group.code(Command::ConfigureBucket(command)), "ok");
+        let config = BucketConfig { erasure, copies: Some(copies), ..BucketConfig::default() };
+        assert_eq!(group.configure_bucket("root", name, config), "ok");
         for _ in 0..2 {
             search = search.advance(&group.tables).unwrap();
             assert_eq!(search.found, Some(found), "{erasure:?}, {copies} copies");

@@ -5,6 +5,7 @@ use common::lifecycle::Session;
 use common::time::ClusterTime;
 use consensus::{FeatureLevel, level_of_tables};
 use proto::audit::v1::Record;
+use proto::buckets::v1::BucketConfig;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
@@ -35,6 +36,14 @@ pub(crate) const KEEP_MILLIS: u64 = 10_000;
 pub(crate) const WINDOW_MILLIS: u64 = 100_000;
 /// The cluster that [`TestGroup::new`] registers.
 pub(crate) const ALPHA: [u8; 16] = [0xa1; 16];
+
+/// A configuration of a bucket that omits all other settings.
+macro_rules! only {
+    ($($setting:ident: $value:expr),*) => {
+        proto::buckets::v1::BucketConfig { $($setting: Some($value.into()),)* ..Default::default() }
+    };
+}
+pub(crate) use only;
 
 pub(crate) struct TestGroup {
     pub(crate) tables: Connection,
@@ -144,6 +153,29 @@ impl TestGroup {
         };
         let code = self.change(user, Change::CreateKey(key));
         if code == "ok" { Ok(format!("{user}:{key_id}")) } else { Err(code) }
+    }
+
+    /// Changes the settings of an existing bucket.
+    pub(crate) fn configure_bucket(&mut self, user: &str, name: &str, config: BucketConfig) -> String {
+        let caller = Some(self.caller(user));
+        let command = log::ConfigureBucket { caller, name: name.into(), config: Some(config), ..Default::default() };
+        self.code(Command::ConfigureBucket(command))
+    }
+
+    /// Changes the settings of the bucket `ada`, as an administrator.
+    pub(crate) fn set_bucket(&mut self, config: BucketConfig) {
+        ok(self.configure_bucket("root", "ada", config));
+    }
+
+    /// Creates a bucket of `ada` with the settings `config`.
+    pub(crate) fn create_configured(&mut self, name: &str, config: BucketConfig) -> String {
+        let caller = Some(self.caller("ada"));
+        let command = log::ConfigureBucket { caller, name: name.into(), config: Some(config), ..Default::default() };
+        self.code(Command::ConfigureBucket(log::ConfigureBucket { create: true, ..command }))
+    }
+
+    pub(crate) fn create_bucket(&mut self, user: &str, name: &str) -> String {
+        self.change(user, Change::CreateBucket(log::CreateBucket { name: name.into(), ..Default::default() }))
     }
 
     /// Stores a file inline. Returns `ok`, or the code of the refusal.

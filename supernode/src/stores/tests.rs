@@ -87,7 +87,7 @@ fn drop_without_an_undo_window_keeps_a_tombstone_until_its_cluster_confirms() {
         let forget = log::ForgetStores { cluster_id: cluster.to_vec().into(), store_ids: vec![7] };
         assert_eq!((group.code(Command::ForgetStores(forget)), tombstones(&group)), ("ok".to_owned(), left));
     }
-    group.change("ada", Change::CreateBucket(log::CreateBucket { name: "db".into(), ..Default::default() }));
+    group.create_bucket("ada", "db");
     assert_eq!(group.try_put("ada", "/db/file", 1), "ok");
     group.check_accounts();
 }
@@ -95,7 +95,7 @@ fn drop_without_an_undo_window_keeps_a_tombstone_until_its_cluster_confirms() {
 #[test]
 fn bucket_of_a_store_accepts_no_files_and_stays_hidden() {
     let mut group = TestGroup::new();
-    group.change("ada", Change::CreateBucket(log::CreateBucket { name: "db".into(), ..Default::default() }));
+    group.create_bucket("ada", "db");
     let early = group.open("ada", "/db/early");
     assert_eq!(group.change("ada", Change::DeleteBucket("db".into())), "ok");
     assert_eq!(create(&mut group, store("db", 7)), "ok");

@@ -153,7 +153,7 @@ fn owners_key_for_a_deleted_bucket_does_not_open_the_next_one() {
         if level < levels::BUCKET_KEYS {
             group.migrate(levels::BUCKET_KEYS);
         }
-        ok(group.change("ada", Change::CreateBucket(log::CreateBucket { name: "ada".into(), ..Default::default() })));
+        ok(group.create_bucket("ada", "ada"));
         assert_eq!(group.try_put(&limited, "/ada/f", 1), "E_TOKEN_REVOKED");
         ok(group.try_put(&unlimited, "/ada/f", 1));
     }

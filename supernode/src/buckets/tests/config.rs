@@ -15,15 +15,8 @@ use proto::tier::v1::change::Change as TierChange;
 use proto::tier::v1::{AddTier, SetPolicy};
 
 use crate::core::fingerprint;
-use crate::machine::fixture::TestGroup;
+use crate::machine::fixture::{TestGroup, only};
 use crate::model::buckets::{config, settings};
-
-/// A configuration that omits all other settings.
-macro_rules! only {
-    ($($setting:ident: $value:expr),*) => {
-        BucketConfig { $($setting: Some($value.into()),)* ..BucketConfig::default() }
-    };
-}
 
 /// A group with two clusters and the tier `cold`.
 fn group() -> TestGroup {
@@ -34,16 +27,10 @@ fn group() -> TestGroup {
 }
 
 fn change_tiers(group: &mut TestGroup, change: TierChange) {
-    let (caller, change) = (Some(group.caller("root")), Some(tier::Change { change: Some(change) }));
-    group
-        .run(Command::ChangeTiers(log::ChangeTiers {
-            caller,
-            change,
-            tier_id: 9,
-            secret: vec![1; 32].into(),
-            is_empty: false,
-        }))
-        .unwrap();
+    let caller = Some(group.caller("root"));
+    let change = Some(tier::Change { change: Some(change) });
+    let command = log::ChangeTiers { caller, change, tier_id: 9, secret: vec![1; 32].into(), is_empty: false };
+    group.run(Command::ChangeTiers(command)).unwrap();
 }
 
 fn change_s3(group: &mut TestGroup, bucket: &str, action: Action) {

@@ -6,14 +6,11 @@ mod records;
 mod visibility;
 
 use common::random::Random;
-use proto::buckets::v1::BucketConfig;
 use proto::changes::v1::change::Cause;
 use proto::changes::v1::{Change, WatchReply, WatchRequest};
-use proto::names_log::v1 as log;
-use proto::names_log::v1::command::Body as Command;
 
 use super::read::{Progress, Reader};
-use crate::machine::fixture::TestGroup;
+use crate::machine::fixture::{TestGroup, only};
 use crate::model::error::split_refusal;
 
 pub(crate) struct Watcher {
@@ -65,14 +62,7 @@ impl Watcher {
 }
 
 fn set_feed(group: &mut TestGroup, user: &str, bucket: &str, on: bool) -> String {
-    let config = Some(BucketConfig { changes: Some(on), ..Default::default() });
-    let caller = Some(group.caller(user));
-    group.code(Command::ConfigureBucket(log::ConfigureBucket {
-        caller,
-        name: bucket.into(),
-        config,
-        ..Default::default()
-    }))
+    group.configure_bucket(user, bucket, only!(changes: on))
 }
 
 fn fill(group: &mut TestGroup, user: &str, directory: &str, files: u64) {

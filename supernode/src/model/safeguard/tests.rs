@@ -68,15 +68,9 @@ fn set_reporting(group: &mut TestGroup, reports: bool) {
     group.run(Command::PlanCopies(log::PlanCopies { conditions: vec![seen], ..Default::default() })).unwrap();
 }
 
-fn configure(group: &mut TestGroup, config: BucketConfig) {
-    let caller = Some(group.caller("root"));
-    let command = log::ConfigureBucket { caller, name: "ada".into(), config: Some(config), ..Default::default() };
-    group.run(Command::ConfigureBucket(command)).unwrap();
-}
-
 /// Without a trash, a path that ignores the safeguard destroys its content at once.
 fn turn_trash_off(group: &mut TestGroup) {
-    configure(group, BucketConfig { trash_millis: Some(0), ..Default::default() });
+    group.set_bucket(BucketConfig { trash_millis: Some(0), ..Default::default() });
 }
 
 fn set_rule(group: &mut TestGroup, rule: LifecycleRule) {
@@ -143,7 +137,7 @@ const PATHS: &[Path] = &[
         held_by: ALL,
         prepare: |group| {
             let trash_millis = Some(100 * DAY_MILLIS);
-            configure(group, BucketConfig { quota_bytes: Some(Some(200).into()), trash_millis, ..Default::default() });
+            group.set_bucket(BucketConfig { quota_bytes: Some(Some(200).into()), trash_millis, ..Default::default() });
             put(group)
         },
         destroy: |group, old| {
@@ -198,7 +192,7 @@ const PATHS: &[Path] = &[
         prepare: |group| {
             turn_trash_off(group);
             let old = put(group);
-            configure(group, BucketConfig { snapshots: Some("daily=1".parse().unwrap()), ..Default::default() });
+            group.set_bucket(BucketConfig { snapshots: Some("daily=1".parse().unwrap()), ..Default::default() });
             group.maintain_snapshots();
             old
         },

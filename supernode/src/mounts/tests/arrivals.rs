@@ -44,11 +44,6 @@ fn file_shares_its_second_with_one_that_has_left_its_path() {
     }
 }
 
-fn create_bucket(group: &mut TestGroup, name: &str) {
-    let creation = log::CreateBucket { name: name.into(), ..Default::default() };
-    assert_eq!(group.change("ada", log::change_access::Change::CreateBucket(creation)), "ok");
-}
-
 /// Writes and deletes the file `d/f` in the bucket `name`, and removes the bucket.
 fn use_and_remove_bucket(group: &mut TestGroup, name: &str) {
     let path = format!("/{name}/d/f");
@@ -63,11 +58,11 @@ fn use_and_remove_bucket(group: &mut TestGroup, name: &str) {
 fn file_shares_its_second_only_with_one_of_a_removed_bucket_of_its_name() {
     let mut group = TestGroup::new();
     use_and_remove_bucket(&mut group, "ada");
-    create_bucket(&mut group, "other");
+    assert_eq!(group.create_bucket("ada", "other"), "ok");
     group.put("ada", "/other/d/f");
     assert_eq!(arrival_of(&group, "/other/d/f"), Arrival::default());
 
-    create_bucket(&mut group, "ada");
+    assert_eq!(group.create_bucket("ada", "ada"), "ok");
     group.put("ada", FILE);
     assert!(arrival_of(&group, FILE).shares_second);
     assert_eq!(group.count("removed_buckets"), 0);
@@ -81,7 +76,7 @@ fn file_shares_its_second_only_with_one_of_a_removed_bucket_of_its_name() {
 fn removal_of_a_bucket_forgets_a_bounded_number_of_outdated_ones() {
     let mut group = TestGroup::new();
     let remove_new = |group: &mut TestGroup, name: &str| {
-        create_bucket(group, name);
+        assert_eq!(group.create_bucket("ada", name), "ok");
         use_and_remove_bucket(group, name);
         group.count("removed_buckets")
     };

@@ -2,9 +2,7 @@
 
 use proto::buckets::v1::change_snapshot_request::Action;
 use proto::buckets::v1::{BucketConfig, SnapshotLock};
-use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
-use proto::names_log::v1::command::Body as Command;
 use proto::objects::v1::Unit;
 use proto::objects::v1::change::Action as ObjectAction;
 use proto::rights::Rights;
@@ -18,18 +16,8 @@ use crate::snapshots::read::status;
 
 const HOUR: u64 = 3_600_000;
 
-fn configure(group: &mut TestGroup, user: &str, config: BucketConfig) -> String {
-    let (caller, name) = (Some(group.caller(user)), "ada".into());
-    group.code(Command::ConfigureBucket(log::ConfigureBucket {
-        caller,
-        name,
-        config: Some(config),
-        ..Default::default()
-    }))
-}
-
 fn schedule(group: &mut TestGroup, user: &str, text: &str) -> String {
-    configure(group, user, BucketConfig { snapshots: Some(text.parse().unwrap()), ..Default::default() })
+    group.configure_bucket(user, "ada", BucketConfig { snapshots: Some(text.parse().unwrap()), ..Default::default() })
 }
 
 fn lock(group: &mut TestGroup, user: &str, name: &str, until: u64) -> Result<(), String> {
@@ -140,8 +128,7 @@ fn names_and_numbers_are_limited_and_users_cannot_crowd_out_the_schedule() {
     assert_eq!(schedule(&mut group, "ada", "daily=1"), "ok");
     group.maintain_snapshots();
     assert_eq!(names(&group).pop().unwrap(), "daily-1970-01-01-000001");
-    let squatter = log::CreateBucket { name: "ada--at--x".into(), ..Default::default() };
-    assert_eq!(group.change("bob", Change::CreateBucket(squatter)), "E_BUCKET_NAME");
+    assert_eq!(group.create_bucket("bob", "ada--at--x"), "E_BUCKET_NAME");
 }
 
 #[test]
@@ -174,10 +161,7 @@ fn a_schedule_keeps_its_counts_and_spares_locked_snapshots() {
 #[test]
 fn held_space_counts_against_the_quota_and_a_restore_needs_none() {
     let mut group = TestGroup::new();
-    assert_eq!(
-        configure(&mut group, "root", BucketConfig { quota_bytes: Some(Some(400).into()), ..Default::default() }),
-        "ok"
-    );
+    group.set_bucket(BucketConfig { quota_bytes: Some(Some(400).into()), ..Default::default() });
     group.put("ada", "/ada/shared");
     group.snapshot("one");
     group.put("ada", "/ada/d/own");

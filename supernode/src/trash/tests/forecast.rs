@@ -7,7 +7,7 @@ use proto::objects::v1::VersioningState;
 use proto::rights::Rights;
 use proto::trash::v1::{Fate, ForecastRequest};
 
-use super::rules::{set, trash};
+use super::rules::trash;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::split_refusal;
@@ -36,7 +36,7 @@ fn fate(group: &TestGroup, request: &ForecastRequest) -> Fate {
 /// A file of 400 bytes and 200 bytes of older trash, under a quota of 1000 bytes.
 fn crowded(config: BucketConfig) -> TestGroup {
     let mut group = TestGroup::new();
-    set(&mut group, BucketConfig { quota_bytes: Some(Some(1000).into()), ..config });
+    group.set_bucket(BucketConfig { quota_bytes: Some(Some(1000).into()), ..config });
     assert_eq!([group.try_put("ada", "/ada/old", 200), group.delete("ada", "/ada/old", false)], ["ok"; 2]);
     assert_eq!(group.try_put("ada", FILE, 400), "ok");
     group
@@ -111,7 +111,7 @@ fn fate_follows_the_versioning_the_history_limits_and_the_trash_period() {
         row(VersioningState::Suspended, None, 0, Fate::History, Fate::TrashOff),
     ] {
         let mut group = TestGroup::new();
-        set(&mut group, BucketConfig { versioning: Some(VersioningState::Enabled.into()), ..BucketConfig::default() });
+        group.set_bucket(BucketConfig { versioning: Some(VersioningState::Enabled.into()), ..BucketConfig::default() });
         assert_eq!(group.try_put("ada", FILE, 1), "ok");
         let config = BucketConfig {
             versioning: Some(row.versioning.into()),
@@ -119,7 +119,7 @@ fn fate_follows_the_versioning_the_history_limits_and_the_trash_period() {
             trash_millis: Some(row.trash_millis),
             ..BucketConfig::default()
         };
-        set(&mut group, config);
+        group.set_bucket(config);
         assert_eq!(fate(&group, &replacing(1)), row.of_file);
         assert_eq!(fate(&group, &ForecastRequest { several: true, ..replacing(1) }), row.of_several);
         let of_version = if row.trash_millis == 0 { Fate::TrashOff } else { Fate::Trash };

@@ -1,5 +1,5 @@
 //! Tests the commands for the trash against in-memory tables.
 
 mod forecast;
-mod rules;
+pub(crate) mod rules;
 pub(crate) mod trash_parts;

@@ -9,32 +9,17 @@ use proto::rights::Rights;
 use raft_server::row::{self, sql};
 
 use super::trash_parts::restore;
-use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
+use crate::machine::fixture::{KEEP_MILLIS, TestGroup, only};
 use crate::model::levels;
 use crate::model::upgrade::old_levels;
 
-macro_rules! only {
-    ($($setting:ident: $value:expr),*) => {
-        BucketConfig { $($setting: Some($value.into()),)* ..BucketConfig::default() }
-    };
-}
-
-fn configure(group: &mut TestGroup, user: &str, name: &str, config: BucketConfig, create: bool) -> String {
-    let (caller, name, config) = (Some(group.caller(user)), name.to_owned(), Some(config));
-    group.code(Command::ConfigureBucket(log::ConfigureBucket { caller, name, config, create, ..Default::default() }))
-}
-
-pub(super) fn set(group: &mut TestGroup, config: BucketConfig) {
-    assert_eq!(configure(group, "root", "ada", config, false), "ok");
-}
-
 fn with_quota(bytes: u64) -> TestGroup {
     let mut group = TestGroup::new();
-    set(&mut group, only!(quota_bytes: Some(bytes)));
+    group.set_bucket(only!(quota_bytes: Some(bytes)));
     group
 }
 
-fn put_and_delete(group: &mut TestGroup, path: &str, size: usize) {
+pub(crate) fn put_and_delete(group: &mut TestGroup, path: &str, size: usize) {
     assert_eq!([group.try_put("ada", path, size), group.delete("ada", path, false)], ["ok"; 2], "{path}");
 }
 
@@ -84,8 +69,8 @@ fn owner_quota_purges_only_the_written_bucket_and_never_strict_trash() {
     let mut group = TestGroup::at_level(old_levels::BUCKET_CONFIG);
     group.migrate(levels::LATEST);
     group.tables.execute("UPDATE users SET quota_bytes = 300 WHERE name = 'ada'", []).unwrap();
-    assert_eq!(configure(&mut group, "ada", "one", BucketConfig::default(), true), "ok");
-    assert_eq!(configure(&mut group, "ada", "two", only!(keep_versions: Some(1)), true), "ok");
+    assert_eq!(group.create_configured("one", BucketConfig::default()), "ok");
+    assert_eq!(group.create_configured("two", only!(keep_versions: Some(1))), "ok");
     for path in ["/ada/old", "/two/x", "/one/y"] {
         put_and_delete(&mut group, path, 100);
     }
@@ -126,7 +111,7 @@ fn purge_for_the_disks_frees_what_is_asked_from_one_bucket_unless_it_is_strict()
     };
     assert_eq!(purge(&mut group, 101), 200);
     assert_eq!(purges(&group), ["a", "b"].map(|name| format!(" /ada/{name} size=100 limit=disks")));
-    set(&mut group, only!(trash_strict: true));
+    group.set_bucket(only!(trash_strict: true));
     assert_eq!(purge(&mut group, 1000), 0);
     assert_eq!(trash(&group), ["/bob/other", "/ada/c"]);
     group.check_accounts();
@@ -163,7 +148,7 @@ fn overwrite_may_use_the_space_of_a_version_that_it_can_purge() {
         (only!(versioning: VersioningState::Enabled), "E_QUOTA"),
     ] {
         let mut group = with_quota(150);
-        set(&mut group, config.clone());
+        group.set_bucket(config.clone());
         group.put("ada", "/ada/f");
         group.grant("ada", "/ada", "bob", Rights::WRITE);
         assert_eq!(group.try_put("bob", "/ada/f", 100), "E_QUOTA", "the size of a hidden file stays hidden");
@@ -200,7 +185,7 @@ fn new_period_extends_but_never_shortens_the_items_in_the_trash() {
     put_and_delete(&mut group, "/ada/expired", 1);
     group.now += KEEP_MILLIS;
     (0..20).for_each(|number| put_and_delete(&mut group, &format!("/ada/{number}"), 1));
-    set(&mut group, only!(trash_millis: 3 * KEEP_MILLIS));
+    group.set_bucket(only!(trash_millis: 3 * KEEP_MILLIS));
     put_and_delete(&mut group, "/ada/later", 1);
     group.put("ada", "/ada/gone");
     let (caller, path) = (Some(group.caller("ada")), "/ada/gone".to_owned());
@@ -209,7 +194,7 @@ fn new_period_extends_but_never_shortens_the_items_in_the_trash() {
     group.now += 3 * KEEP_MILLIS - 1;
     assert_eq!(trash(&group).len(), 21);
 
-    set(&mut group, only!(trash_millis: 0_u64));
+    group.set_bucket(only!(trash_millis: 0_u64));
     put_and_delete(&mut group, "/ada/off", 1);
     assert_eq!((group.expire(5).0, trash(&group).len()), (1, 21));
     group.now += 1;
@@ -224,7 +209,7 @@ fn key_with_the_default_rights_cannot_weaken_the_trash() {
     let managing = group.create_key("ada", "/ada", Rights::ALL).unwrap();
     for config in [only!(trash_millis: 0_u64), only!(trash_strict: false)] {
         let codes =
-            [default.as_str(), &managing, "ada"].map(|user| configure(&mut group, user, "ada", config.clone(), false));
+            [default.as_str(), &managing, "ada"].map(|user| group.configure_bucket(user, "ada", config.clone()));
         assert_eq!(codes, ["E_DENIED", "ok", "ok"]);
     }
 }
@@ -232,9 +217,9 @@ fn key_with_the_default_rights_cannot_weaken_the_trash() {
 #[test]
 fn quota_error_names_the_holders_only_to_the_owner() {
     let mut group = TestGroup::at_level(old_levels::BUCKET_CONFIG);
-    set(&mut group, only!(quota_bytes: Some(200)));
+    group.set_bucket(only!(quota_bytes: Some(200)));
     put_and_delete(&mut group, "/ada/deleted", 30);
-    set(&mut group, only!(versioning: VersioningState::Enabled));
+    group.set_bucket(only!(versioning: VersioningState::Enabled));
     group.put_small("ada", "/ada/f", &[1; 20]);
     group.put_small("ada", "/ada/f", &[1; 10]);
     put_part(&mut group);

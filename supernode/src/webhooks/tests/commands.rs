@@ -1,23 +1,18 @@
 //! Who may change webhooks and rules, and which changes are refused.
 
 use common::time::ClusterTime;
-use proto::buckets::v1::BucketConfig;
 use proto::rights::Rights;
 use proto::webhooks::RULES_MAX;
 use proto::webhooks::v1::Remove;
 
 use super::*;
+use crate::machine::fixture::only;
 use crate::model::webhooks::webhook;
 use crate::webhooks::apply::WEBHOOKS_MAX;
 use crate::webhooks::{audit, status};
 
 fn turn_feed_off(group: &mut TestGroup) -> String {
-    group.code(Command::ConfigureBucket(log::ConfigureBucket {
-        caller: Some(group.caller("ada")),
-        name: "ada".into(),
-        config: Some(BucketConfig { changes: Some(false), ..BucketConfig::default() }),
-        ..log::ConfigureBucket::default()
-    }))
+    group.configure_bucket("ada", "ada", only!(changes: false))
 }
 
 #[test]

@@ -1,8 +1,7 @@
 //! When a delegation is granted, and when its conditions end.
 
-use proto::buckets::v1::BucketConfig;
-
 use super::*;
+use crate::machine::fixture::only;
 
 /// Whether each kind is available at `path`.
 fn available(group: &mut TestGroup, writer: Writer<'_>, path: &str) -> [bool; 3] {
@@ -64,7 +63,7 @@ fn leases_locks_and_bucket_rules_limit_the_kind() {
     assert_eq!(available(&mut group, SHARED, ROOT), [true, true, false]);
     crate::buckets::tests::restrictions::restrict(&mut group, Some(1000), &[]);
     assert_eq!(available(&mut group, SHARED, ROOT), [true, false, false]);
-    assert_eq!(group.configure_ada(BucketConfig { audit_reads: Some(true), ..Default::default() }), "ok");
+    assert_eq!(group.configure_bucket("root", "ada", only!(audit_reads: true)), "ok");
     assert_eq!(available(&mut group, SHARED, ROOT), [false; 3]);
 }
 
@@ -86,7 +85,7 @@ const REVOCATIONS: [fn(&mut TestGroup, log::Caller) -> String; 8] = [
         let caller = Some(it.caller("root"));
         it.code(Command::SetQuota(log::SetQuota { caller, user_id: it.caller("ada").user_id, quota_bytes: Some(1) }))
     },
-    |it, _| it.configure_ada(BucketConfig { audit_reads: Some(true), ..Default::default() }),
+    |it, _| it.configure_bucket("root", "ada", only!(audit_reads: true)),
 ];
 
 #[test]

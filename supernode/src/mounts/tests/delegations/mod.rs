@@ -81,10 +81,4 @@ impl TestGroup {
         let caller = Some(self.caller("ada"));
         self.code(Command::ChangeSnapshot(log::ChangeSnapshot { caller, request, ..Default::default() }))
     }
-
-    fn configure_ada(&mut self, config: proto::buckets::v1::BucketConfig) -> String {
-        let caller = Some(self.caller("root"));
-        let command = log::ConfigureBucket { caller, name: "ada".into(), config: Some(config), ..Default::default() };
-        self.code(Command::ConfigureBucket(command))
-    }
 }

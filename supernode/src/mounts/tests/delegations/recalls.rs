@@ -34,7 +34,7 @@ fn lifecycle_rule_recalls() {
 fn scheduled_snapshot_recalls_as_a_reader_and_a_restore_as_a_writer() {
     let mut group = mounted();
     let snapshots = Some(proto::objects::v1::SnapshotSchedule { hourly: 1, ..Default::default() });
-    assert_eq!(group.configure_ada(proto::buckets::v1::BucketConfig { snapshots, ..Default::default() }), "ok");
+    group.set_bucket(proto::buckets::v1::BucketConfig { snapshots, ..Default::default() });
     assert_eq!(group.take_snapshot(), "ok");
     assert!(group.delegate(DELEGATE, ROOT, Create).is_some());
     let bucket_id = group.bucket("ada").id.get();

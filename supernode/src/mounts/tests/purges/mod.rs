@@ -4,29 +4,22 @@ mod disks;
 mod model;
 
 use common::ids::VersionId;
-use proto::buckets::v1::BucketConfig;
 use proto::rights::Rights;
 
 use self::disks::{Disks, MIB};
 use super::*;
 use crate::access::tests::shares::link;
 use crate::context::memory::upload_reports::UploadReport;
+use crate::machine::fixture::only;
 use crate::model::buckets::bucket;
 use crate::model::levels;
 use crate::model::trash::purger::Scope;
 use crate::space::claims::{self, Reported};
+use crate::trash::tests::rules::put_and_delete;
 
 const WRITE_AND_DELETE: Rights = Rights::WRITE.union(Rights::DELETE);
 
 impl TestGroup {
-    fn set_bucket(&mut self, name: &str, config: BucketConfig) {
-        let create = bucket::by_name(&self.tables, name).unwrap().is_none();
-        let caller = Some(self.caller(if create { "ada" } else { "root" }));
-        let command =
-            log::ConfigureBucket { caller, name: name.into(), config: Some(config), create, ..Default::default() };
-        self.run(Command::ConfigureBucket(command)).unwrap();
-    }
-
     /// Returns a name that stands for a new upload link of `ada`.
     fn upload_link(&mut self, path: &str) -> String {
         let share = log::CreateShare { upload: true, ..link(1, path) };
@@ -58,13 +51,9 @@ impl TestGroup {
 
 fn with_quota(bytes: u64) -> TestGroup {
     let mut group = TestGroup::new();
-    group.set_bucket("ada", BucketConfig { quota_bytes: Some(Some(bytes).into()), ..Default::default() });
+    group.set_bucket(only!(quota_bytes: Some(bytes)));
     assert_eq!(group.make_directory("ada", "/ada/in"), "ok");
     group
-}
-
-fn put_and_delete(group: &mut TestGroup, path: &str, size: usize) {
-    assert_eq!([group.try_put("ada", path, size), group.delete("ada", path, false)], ["ok"; 2], "{path}");
 }
 
 #[test]

@@ -11,6 +11,7 @@ use proto::objects::v1::VersioningState;
 
 use super::disks::{Disks, Hearing, MIB};
 use super::*;
+use crate::machine::fixture::only;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::trash::trash_item;
 
@@ -71,11 +72,8 @@ fn bucket_of(path: &str) -> &str {
 impl World {
     fn new(seed: u64) -> Self {
         let mut group = with_quota(QUOTA_BYTES);
-        group.set_bucket("open", BucketConfig::default());
-        group.set_bucket(
-            "kept",
-            BucketConfig { versioning: Some(VersioningState::Enabled.into()), ..Default::default() },
-        );
+        assert_eq!(group.create_configured("open", Default::default()), "ok");
+        assert_eq!(group.create_configured("kept", only!(versioning: VersioningState::Enabled)), "ok");
         group.grant("ada", "/open/in", "bob", WRITE_AND_DELETE);
         let mut logins = vec![
             Login { name: "ada".into(), writes: "", deletes: Some("") },
