@@ -3,7 +3,6 @@
 use common::ids::ClusterId;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
-use proto::names_log::v1::reply::Body as Reply;
 
 use crate::machine::fixture::{ALPHA, TestGroup};
 use crate::model::clusters::cluster;
@@ -82,15 +81,7 @@ fn retired_cluster_leaves_no_pending_work() {
     }
     let left = bench.open("ada", "/ada/left");
     bench.abort("ada", left).unwrap();
-    let gone = log::Delete {
-        caller: Some(bench.caller("ada")),
-        path: "/ada/0".to_owned(),
-        recursive: false,
-        if_version: None,
-        trash_keep_millis: 0,
-        ..log::Delete::default()
-    };
-    bench.run(Command::Delete(gone)).unwrap();
+    bench.delete_keeping("/ada/0", 0);
     bench.expire(10);
     assert_eq!(bench.count("outbox"), 1);
     let refused = bench.open("ada", "/ada/directory");
@@ -108,8 +99,7 @@ fn retired_cluster_leaves_no_pending_work() {
     // Each command settles one row. There are eight rows: one release, five published uploads, one refused upload and
     // one aborted upload.
     for more in [true, true, true, true, true, true, true, true, false] {
-        let reply = bench.run(Command::SettleRetired(log::SettleRetired { limit: 1 }));
-        assert!(matches!(reply, Ok(Reply::Worked(worked)) if worked.more == more), "{reply:?}");
+        assert_eq!(bench.work(Command::SettleRetired(log::SettleRetired { limit: 1 })).more, more);
     }
     assert_eq!(bench.count("outbox"), 0);
     assert_eq!(bench.count("uploads WHERE recorded = 0"), 0, "a retired cluster's outcomes count as recorded");
@@ -119,15 +109,7 @@ fn retired_cluster_leaves_no_pending_work() {
     assert_eq!(bench.code(Command::Publish(publishing)), "E_CLUSTER_RETIRED");
     let opening = bench.open_command("ada", "/ada/new");
     assert_eq!(bench.open_with(opening).unwrap_err().code(), "E_NO_CLUSTER");
-    let all = log::Delete {
-        caller: Some(bench.caller("ada")),
-        path: "/ada/1".to_owned(),
-        recursive: false,
-        if_version: None,
-        trash_keep_millis: 0,
-        ..log::Delete::default()
-    };
-    bench.run(Command::Delete(all)).unwrap();
+    bench.delete_keeping("/ada/1", 0);
     bench.expire(10);
     assert_eq!(bench.count("outbox"), 0);
     bench.check_accounts();

@@ -100,6 +100,20 @@ impl TestGroup {
         self.run(body).map_or_else(|refusal| refusal.code().to_owned(), |_| "ok".to_owned())
     }
 
+    /// Like [`TestGroup::code`], with a limit on the files and directories of each user.
+    pub(crate) fn code_within(&mut self, entries_max: u64, body: Command) -> String {
+        let command = log::Command { body: Some(body), entries_per_user_max: Some(entries_max), ..Default::default() };
+        self.apply(command).refusal.map_or_else(|| "ok".to_owned(), |refusal| refusal.code)
+    }
+
+    /// Runs a command that replies with the amount of its work.
+    pub(crate) fn work(&mut self, body: Command) -> log::Worked {
+        match self.run(body) {
+            Ok(Reply::Worked(worked)) => worked,
+            other => panic!("{other:?}"),
+        }
+    }
+
     pub(crate) fn user(&self, name: &str) -> user::User {
         user::by_name(&self.tables, name).unwrap().unwrap()
     }
@@ -328,15 +342,20 @@ impl TestGroup {
         session::by_id(&self.tables, id).unwrap().unwrap().state
     }
 
+    pub(crate) fn directory_command(&self, user: &str, path: &str) -> log::MakeDirectory {
+        let caller = Some(self.caller(user));
+        log::MakeDirectory { caller, path: path.to_owned(), wall_millis: self.now, ..Default::default() }
+    }
+
     pub(crate) fn make_directory(&mut self, user: &str, path: &str) -> String {
-        let command = log::MakeDirectory {
-            caller: Some(self.caller(user)),
-            path: path.to_owned(),
-            wall_millis: self.now,
-            metadata: Vec::new(),
-            ..Default::default()
-        };
-        self.code(Command::MakeDirectory(command))
+        self.code(Command::MakeDirectory(self.directory_command(user, path)))
+    }
+
+    /// Creates a directory of `ada` with `metadata`, or replaces the metadata of an existing one.
+    pub(crate) fn write_directory(&mut self, path: &str, wall_millis: u64, metadata: &[(&str, &str)]) {
+        let metadata = to_metadata(metadata);
+        let command = log::MakeDirectory { wall_millis, metadata, ..self.directory_command("ada", path) };
+        ok(self.code(Command::MakeDirectory(command)));
     }
 
     pub(crate) fn rename(&mut self, user: &str, from: &str, to: &str, replace: bool) -> String {
@@ -351,27 +370,34 @@ impl TestGroup {
         self.code(Command::Rename(command))
     }
 
+    pub(crate) fn delete_command(&self, user: &str, path: &str) -> log::Delete {
+        let caller = Some(self.caller(user));
+        log::Delete { caller, path: path.to_owned(), trash_keep_millis: KEEP_MILLIS, ..Default::default() }
+    }
+
     pub(crate) fn delete(&mut self, user: &str, path: &str, recursive: bool) -> String {
-        let command = log::Delete {
-            caller: Some(self.caller(user)),
-            path: path.to_owned(),
-            recursive,
-            if_version: None,
-            trash_keep_millis: KEEP_MILLIS,
-            ..log::Delete::default()
-        };
-        self.code(Command::Delete(command))
+        self.code(Command::Delete(log::Delete { recursive, ..self.delete_command(user, path) }))
+    }
+
+    /// Deletes a file of `ada`, which stays in the trash for `trash_keep_millis`.
+    pub(crate) fn delete_keeping(&mut self, path: &str, trash_keep_millis: u64) {
+        ok(self.code(Command::Delete(log::Delete { trash_keep_millis, ..self.delete_command("ada", path) })));
+    }
+
+    pub(crate) fn restore_command(&self, user: &str, trash_id: u64, part: &str, to: &str) -> Command {
+        let caller = Some(self.caller(user));
+        Command::RestoreTrash(log::RestoreTrash { caller, trash_id, part: part.into(), to: to.into(), wall_millis: 1 })
+    }
+
+    pub(crate) fn restore(&mut self, user: &str, trash_id: u64, part: &str, to: &str) -> String {
+        self.code(self.restore_command(user, trash_id, part, to))
     }
 
     /// Releases everything that is due, in steps of `limit`. Returns (versions released, commands).
     pub(crate) fn expire(&mut self, limit: u32) -> (u64, u32) {
         let (mut released, mut commands) = (0, 0);
         loop {
-            let Ok(Reply::Worked(worked)) =
-                self.run(Command::ExpireTrash(log::ExpireTrash { limit, purge: None, ..Default::default() }))
-            else {
-                panic!("expiry was refused");
-            };
+            let worked = self.work(Command::ExpireTrash(log::ExpireTrash { limit, ..Default::default() }));
             released += worked.count;
             commands += 1;
             if !worked.more {
@@ -435,6 +461,10 @@ pub(crate) fn user_command(name: &str, admin: bool, bootstrap: bool, caller: Opt
         wall_millis: 7,
         bootstrap,
     }
+}
+
+pub(crate) fn to_metadata(pairs: &[(&str, &str)]) -> Vec<log::Metadata> {
+    pairs.iter().map(|&(key, value)| log::Metadata { key: key.into(), value: value.into() }).collect()
 }
 
 /// The refusal of a query that must not succeed.

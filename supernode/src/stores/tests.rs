@@ -101,17 +101,16 @@ fn bucket_of_a_store_accepts_no_files_and_stays_hidden() {
     assert_eq!(create(&mut group, store("db", 7)), "ok");
     assert_eq!(group.publish(early, 1), "E_KV_BUCKET");
     for (trash_id, user, code) in [(1, "ada", "E_KV_BUCKET"), (2, "bob", "E_NOT_FOUND")] {
-        let (own, caller) = (format!("/{user}/file"), Some(group.caller(user)));
+        let own = format!("/{user}/file");
         group.put(user, &own);
         group.put(user, &own);
         let opening = group.open_command(user, "/db/file");
-        let restore = log::RestoreTrash { caller, trash_id, to: "/db/file".into(), ..Default::default() };
         let codes = [
             group.code(Command::OpenUpload(opening)),
             group.try_put(user, "/db/file", 1),
             group.make_directory(user, "/db/directory"),
             group.rename(user, &own, "/db/file", false),
-            group.code(Command::RestoreTrash(restore)),
+            group.restore(user, trash_id, "", "/db/file"),
             group.change(user, Change::CreateShare(log::CreateShare { upload: true, ..link(1, "/db") })),
             group.change(user, Change::CreateShare(link(1, "/db"))),
             group.grant(user, "/db/prefix", "bob", Rights::READ),

@@ -180,11 +180,8 @@ fn logout(caller: log::Caller, login_id: Option<u64>) -> Command {
 }
 
 fn code_for(bench: &mut TestGroup, caller: log::Caller) -> String {
-    bench.code(Command::MakeDirectory(log::MakeDirectory {
-        caller: Some(caller),
-        path: "/ada/d".to_owned(),
-        ..log::MakeDirectory::default()
-    }))
+    let command = log::MakeDirectory { caller: Some(caller), ..bench.directory_command("ada", "/ada/d") };
+    bench.code(Command::MakeDirectory(command))
 }
 
 #[test]
@@ -273,12 +270,7 @@ fn too_many_single_logouts_end_all_logins_of_the_user() {
 
 /// Builds a command that deletes `path`, with a fixed idempotency key whose creation time is `born`.
 fn keyed_delete(bench: &TestGroup, path: &str, born: u64) -> log::Command {
-    let body = Command::Delete(log::Delete {
-        caller: Some(bench.caller("ada")),
-        path: path.to_owned(),
-        trash_keep_millis: 1,
-        ..log::Delete::default()
-    });
+    let body = Command::Delete(log::Delete { trash_keep_millis: 1, ..bench.delete_command("ada", path) });
     log::Command {
         source: None,
         dedupe: Some(log::Dedupe {
@@ -392,11 +384,7 @@ fn the_replies_to_one_user_take_a_bounded_space() {
     assert_eq!(ask(&mut bench, 5, begun + 6), "E_KEY_EXPIRED");
     assert_eq!(ask(&mut bench, 999, begun + 6), "E_KEY_EXPIRED");
     // The keys of other users are not affected.
-    let making = log::MakeDirectory {
-        caller: Some(bench.caller("bob")),
-        path: "/bob/d".to_owned(),
-        ..log::MakeDirectory::default()
-    };
+    let making = bench.directory_command("bob", "/bob/d");
     let command = log::Command {
         dedupe: Some(log::Dedupe {
             user_id: bench.caller("bob").user_id,

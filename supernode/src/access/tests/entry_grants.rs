@@ -4,7 +4,6 @@ use common::ids::UserId;
 use proto::access::v1::GrantKind;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
-use proto::names_log::v1::command::Body as Command;
 use proto::objects::v1 as objects;
 use proto::objects::v1::change::Action;
 use proto::rights::Rights;
@@ -82,17 +81,6 @@ pub(super) fn trash(group: &mut TestGroup, path: &str) -> u64 {
     group.newest_trash()
 }
 
-pub(super) fn restore(group: &mut TestGroup, user: &str, trash_id: u64, part: &str, to: &str) -> String {
-    let caller = Some(group.caller(user));
-    group.code(Command::RestoreTrash(log::RestoreTrash {
-        caller,
-        trash_id,
-        part: part.into(),
-        to: to.into(),
-        wall_millis: 7,
-    }))
-}
-
 /// Deletes `key`, or one of its versions. Returns the version that the reply names.
 pub(super) fn delete_key(group: &mut TestGroup, user: &str, key: &str, version: Option<u64>) -> Result<u64, String> {
     group.change_object(user, change(key, version, Action::Delete(objects::Unit {}))).map(|outcome| outcome.version)
@@ -146,7 +134,7 @@ fn holder_moves_the_entry_only_to_a_path_that_they_may_read() {
     ok(group.grant("ada", "/ada/team", "bob", EDITOR));
     assert_eq!(group.rename("bob", HR, "/ada/inbox/reports", false), "E_DENIED");
     let item = trash(&mut group, HR);
-    ok(restore(&mut group, "bob", item, "", "/ada/inbox/reports"));
+    ok(group.restore("bob", item, "", "/ada/inbox/reports"));
     assert!(!group.has("bob", "/ada/inbox/reports", Rights::READ));
 
     let mut group = shared(false);
@@ -188,7 +176,7 @@ fn restore_from_the_trash_resumes_the_grant() {
         let mut group = shared(false);
         let item = trash(&mut group, deleted);
         assert_eq!(group.shares_of("bob"), [PAUSED]);
-        ok(restore(&mut group, user, item, part, to));
+        ok(group.restore(user, item, part, to));
         assert_eq!(group.shares_of("bob"), [expected], "{deleted} {part} {to}");
     }
 }
@@ -199,7 +187,7 @@ fn holder_restores_a_directory_whose_files_were_deleted_one_by_one() {
     group.put("ada", "/ada/a/hr/other");
     let items = [PAY, "/ada/a/hr/other"].map(|path| trash(&mut group, path));
     trash(&mut group, HR);
-    items.into_iter().for_each(|item| ok(restore(&mut group, "bob", item, "", "")));
+    items.into_iter().for_each(|item| ok(group.restore("bob", item, "", "")));
     assert_eq!(group.shares_of("bob"), [HR]);
 }
 
@@ -211,7 +199,7 @@ fn one_restore_resumes_the_grants_of_a_directory_that_was_deleted_file_by_file()
             ok(group.share("ada", PAY, "bob", Rights::READ));
             trash(&mut group, PAY);
             let item = trash(&mut group, HR);
-            ok(restore(&mut group, user, item, "", to));
+            ok(group.restore(user, item, "", to));
             assert_eq!(group.shares_of("bob"), [top.to_owned(), format!("{top}/pay")], "versioned: {versioned}");
         }
     }
@@ -233,7 +221,7 @@ fn holder_restores_a_directory_without_the_entries_deleted_before_it_was_shared(
             ok(group.share("ada", HR, "bob", EDITOR));
             trash(&mut group, PAY);
             let item = trash(&mut group, HR);
-            ok(restore(&mut group, "bob", item, "", to));
+            ok(group.restore("bob", item, "", to));
             let exists = |name: &str| group.stat(&format!("{to}/{name}")).is_ok();
             assert_eq!(["pay", "secret", "layoffs"].map(exists), [true, false, false], "{to}, versioned: {versioned}");
         }
@@ -251,11 +239,11 @@ fn holder_restores_a_directory_to_another_path_in_several_steps() {
         }
         trash(&mut group, PAY);
         let item = trash(&mut group, HR);
-        ok(restore(&mut group, "bob", item, "", "/ada/team/hr"));
+        ok(group.restore("bob", item, "", "/ada/team/hr"));
         assert_eq!(group.count("directory_restores"), 1);
         for _ in 0..10 {
             if group.count("directory_restores") > 0 {
-                ok(restore(&mut group, "bob", item, "", "/ada/team/hr"));
+                ok(group.restore("bob", item, "", "/ada/team/hr"));
             }
         }
         assert_eq!(group.count("files"), 21, "versioned: {versioned}");
@@ -270,7 +258,7 @@ fn grant_follows_a_directory_that_returns_without_some_files() {
     group.now += KEEP_MILLIS / 2;
     let item = trash(&mut group, HR);
     group.now += KEEP_MILLIS / 2;
-    ok(restore(&mut group, "ada", item, "", "/ada/old"));
+    ok(group.restore("ada", item, "", "/ada/old"));
     assert_eq!(group.count("trashed_series WHERE is_incomplete"), 1);
     assert_eq!(group.shares_of("bob"), ["/ada/old"]);
 }
@@ -281,7 +269,7 @@ fn holder_restores_an_empty_directory() {
     ok(group.make_directory("ada", HR));
     ok(group.share("ada", HR, "bob", EDITOR));
     let item = trash(&mut group, HR);
-    ok(restore(&mut group, "bob", item, "", ""));
+    ok(group.restore("bob", item, "", ""));
     assert_eq!(group.shares_of("bob"), [HR]);
 }
 
@@ -291,13 +279,13 @@ fn restore_never_reaches_or_shares_the_next_entry() {
     ok(group.grant("ada", "/ada/team", "bob", EDITOR));
     let old = trash(&mut group, HR);
     group.put("ada", "/ada/a/hr/secret");
-    assert_eq!(restore(&mut group, "bob", old, PAY, ""), "E_EXISTS");
+    assert_eq!(group.restore("bob", old, PAY, ""), "E_EXISTS");
     let new = trash(&mut group, HR);
-    assert_ne!(restore(&mut group, "bob", new, "", ""), "ok");
-    ok(restore(&mut group, "ada", new, "", ""));
-    ok(restore(&mut group, "ada", old, PAY, ""));
+    assert_ne!(group.restore("bob", new, "", ""), "ok");
+    ok(group.restore("ada", new, "", ""));
+    ok(group.restore("ada", old, PAY, ""));
     assert_eq!(group.shares_of("bob"), [PAUSED]);
-    ok(restore(&mut group, "bob", old, "", "/ada/team/hr"));
+    ok(group.restore("bob", old, "", "/ada/team/hr"));
     assert_eq!(group.shares_of("bob"), ["/ada/team/hr"]);
 }
 
@@ -306,7 +294,7 @@ fn viewer_cannot_restore() {
     let mut group = shared(false);
     ok(group.share("ada", HR, "bob", Rights::PUBLIC));
     let item = trash(&mut group, HR);
-    assert_ne!(restore(&mut group, "bob", item, "", ""), "ok");
+    assert_ne!(group.restore("bob", item, "", ""), "ok");
 }
 
 #[test]
@@ -436,7 +424,7 @@ fn audit_log_follows_the_grant() {
     let mut group = shared(false);
     ok(group.rename("ada", HR, "/ada/hr", false));
     let item = trash(&mut group, "/ada/hr");
-    ok(restore(&mut group, "bob", item, "", ""));
+    ok(group.restore("bob", item, "", ""));
     let of_grants = group.audit().filter(|it| it.action.starts_with("grant.") && it.target == "user:bob");
     let lines: Vec<_> = of_grants.map(|it| format!("{} {} {} {}", it.user, it.action, it.path, it.detail)).collect();
     let expected = [

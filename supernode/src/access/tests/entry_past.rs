@@ -8,7 +8,7 @@ use proto::objects::v1::ListObjectsRequest;
 use proto::objects::v1::change::Action;
 use raft_server::row::NUMBER_MAX;
 
-use super::entry_grants::{EDITOR, HR, PAY, delete_key, restore, restore_version, shared, trash};
+use super::entry_grants::{EDITOR, HR, PAY, delete_key, restore_version, shared, trash};
 use crate::machine::fixture::{TestGroup, ok};
 use crate::objects::read::list;
 use crate::objects::tests::objects::change;
@@ -58,7 +58,7 @@ fn holder_of_the_old_entry_sees_only_its_trash() {
         group.put("ada", "/ada/a/hr/secret");
     }
     trash(&mut group, HR);
-    ok(restore(&mut group, "bob", old, "", ""));
+    ok(group.restore("bob", old, "", ""));
     assert!(items(&group, "/").is_empty() && !can_read(&group, replaced));
 }
 
@@ -79,8 +79,8 @@ fn holder_of_the_new_entry_cannot_use_the_old_trash() {
 
         assert_eq!(items(&group, "/"), [own]);
         assert!(can_read(&group, own_version) && !can_read(&group, old_version) && !sees_children(&group, directory));
-        assert_ne!(restore(&mut group, "bob", file, "", ""), "ok");
-        assert_ne!(restore(&mut group, "bob", directory, "/ada/a/hr/secret", ""), "ok");
+        assert_ne!(group.restore("bob", file, "", ""), "ok");
+        assert_ne!(group.restore("bob", directory, "/ada/a/hr/secret", ""), "ok");
         let caller = Some(group.caller("bob"));
         let trash_ids = vec![file, directory, own];
         ok(group.code(Command::EmptyTrash(log::EmptyTrash { caller, path: HR.into(), trash_ids, parts: true })));

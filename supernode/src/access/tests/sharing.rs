@@ -82,16 +82,7 @@ fn restoring_cannot_carry_files_out_of_a_forbidden_path() {
     group.delete("ada", "/ada/top", true);
     group.grant("ada", "/ada/mine", "bob", Rights::ALL);
     group.grant("ada", "/ada/top/drop", "bob", Rights::LIST.union(Rights::WRITE));
-    let mut restore = |part: &str, to: &str| {
-        let caller = Some(group.caller("bob"));
-        group.code(Command::RestoreTrash(log::RestoreTrash {
-            caller,
-            trash_id: 1,
-            to: to.into(),
-            part: part.into(),
-            wall_millis: 1,
-        }))
-    };
+    let mut restore = |part: &str, to: &str| group.restore("bob", 1, part, to);
     assert_eq!(restore("", "/ada/mine/x"), "E_NOT_FOUND");
     assert_eq!(restore("/ada/top/secret", "/ada/mine/x"), "E_NOT_FOUND");
     assert_eq!(restore("/ada/top/drop/file", "/ada/mine/x"), "E_DENIED");

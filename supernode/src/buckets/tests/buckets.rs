@@ -43,17 +43,7 @@ fn a_bucket_is_deleted_only_when_empty_and_its_successor_inherits_nothing() {
     let mut group = TestGroup::new();
     group.change("ada", create("lab", None));
     group.grant("ada", "/lab", "bob", Rights::ALL);
-    let metadata = vec![log::Metadata { key: "k".into(), value: "v".repeat(3000) }];
-    let caller = Some(group.caller("ada"));
-    group
-        .run(Command::MakeDirectory(log::MakeDirectory {
-            caller,
-            path: "/lab".into(),
-            wall_millis: 1,
-            metadata,
-            ..Default::default()
-        }))
-        .unwrap();
+    group.write_directory("/lab", 1, &[("k", &"v".repeat(3000))]);
     group.put("bob", "/lab/file");
     let late = [group.open("bob", "/lab/late"), group.open("ada", "/lab/later")];
     assert_eq!(group.change("ada", delete("lab")), "E_NOT_EMPTY");

@@ -48,9 +48,7 @@ fn extensions_apply_to_uploads_moves_and_restores_of_files() {
     assert_eq!(group.rename("ada", "/ada/a.Pdf", "/ada/a.exe", false), refused);
     assert_eq!(group.rename("ada", "/ada/d", "/ada/d.exe", false), "ok");
     group.delete("ada", "/ada/a.Pdf", false);
-    let caller = Some(group.caller("ada"));
-    let restore = |to: &str| log::RestoreTrash { caller, trash_id: 1, to: to.into(), ..Default::default() };
-    assert_eq!(["/ada/a.exe", ""].map(|to| group.code(Command::RestoreTrash(restore(to)))), [refused, "ok"]);
+    assert_eq!(["/ada/a.exe", ""].map(|to| group.restore("ada", 1, "", to)), [refused, "ok"]);
 }
 
 #[test]

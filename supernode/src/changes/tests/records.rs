@@ -7,7 +7,6 @@ use proto::objects::v1::{Tags, Unit};
 
 use super::Watcher;
 use crate::machine::fixture::TestGroup;
-use crate::trash::tests::trash_parts::restore;
 
 #[test]
 fn only_published_writes_are_recorded_with_their_author_and_version() {
@@ -49,9 +48,9 @@ fn operations_on_a_directory_record_each_entry_in_an_order_that_a_file_system_ca
         watcher.lines(&group),
         ["Deleted /ada/b/f", "Deleted /ada/b/s/g", "Deleted /ada/b/s/", "Deleted /ada/b/"]
     );
-    restore(&mut group, 1, "/ada/b/f", "");
+    group.restore("ada", 1, "/ada/b/f", "");
     assert_eq!(watcher.lines(&group), ["Created /ada/b/", "Created Restore /ada/b/f"]);
-    restore(&mut group, 1, "", "");
+    group.restore("ada", 1, "", "");
     assert_eq!(watcher.lines(&group), ["Created /ada/b/s/", "Created Restore /ada/b/s/g"]);
 }
 

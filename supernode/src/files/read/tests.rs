@@ -3,8 +3,6 @@
 use common::ids::{DirectoryId, UploadId, VersionId};
 use common::path::RemotePath;
 use common::time::ClusterTime;
-use proto::names_log::v1 as log;
-use proto::names_log::v1::command::Body as Command;
 use raft_server::row::NUMBER_MAX;
 
 use super::list::{Listing, Page, flat, recursive};
@@ -166,20 +164,9 @@ fn directories_precede_their_content_and_empty_ones_are_listed() {
 #[test]
 fn directories_keep_metadata() {
     let mut bench = TestGroup::new();
-    let mut make = |path: &str, metadata: &[(&str, &str)]| {
-        let one = |(key, value): &(&str, &str)| log::Metadata { key: (*key).to_owned(), value: (*value).to_owned() };
-        let command = log::MakeDirectory {
-            caller: Some(bench.caller("ada")),
-            path: path.to_owned(),
-            wall_millis: 7,
-            metadata: metadata.iter().map(one).collect(),
-            ..Default::default()
-        };
-        assert_eq!(bench.code(Command::MakeDirectory(command)), "ok");
-    };
-    make("/ada/d/e", &[("dbfs.modified-nanos", "1")]);
-    make("/ada/d/e", &[("dbfs.modified-nanos", "2")]);
-    make("/ada/d/e", &[]);
+    bench.write_directory("/ada/d/e", 7, &[("dbfs.modified-nanos", "1")]);
+    bench.write_directory("/ada/d/e", 7, &[("dbfs.modified-nanos", "2")]);
+    bench.write_directory("/ada/d/e", 7, &[]);
     let kept = |at: &str| {
         let entry = bench.stat(at).unwrap();
         entry.metadata.into_iter().map(|one| one.value).collect::<Vec<_>>()

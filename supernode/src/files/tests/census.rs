@@ -6,6 +6,7 @@ use proptest::prelude::{ProptestConfig, Strategy, prop, prop_oneof};
 use proptest::{prop_assert_eq, proptest};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
+use raft_server::row;
 
 use crate::files::read::list::{Listing, recursive};
 use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup, refusal};
@@ -109,20 +110,14 @@ fn apply_step(bench: &mut TestGroup, opened: &mut OpenedUploads, step: &Step) {
             bench.rename("ada", from, to, *replace);
         }
         Step::Delete { path, permanent } => {
-            let command = log::Delete {
-                caller: Some(bench.caller("ada")),
-                path: path.clone(),
-                recursive: true,
-                if_version: None,
-                trash_keep_millis: if *permanent { 0 } else { KEEP_MILLIS },
-                ..log::Delete::default()
-            };
+            let trash_keep_millis = if *permanent { 0 } else { KEEP_MILLIS };
+            let command = log::Delete { recursive: true, trash_keep_millis, ..bench.delete_command("ada", path) };
             bench.code(Command::Delete(command));
         }
         Step::Restore(at, to) => restore(bench, *at, to.as_deref()),
         Step::RestorePart(path) => {
             for id in in_trash(bench) {
-                crate::trash::tests::trash_parts::restore(bench, id, path, "");
+                bench.restore("ada", id, path, "");
             }
         }
         Step::EmptyTrash(path) => {
@@ -148,28 +143,18 @@ fn apply_step(bench: &mut TestGroup, opened: &mut OpenedUploads, step: &Step) {
 }
 
 fn in_trash(bench: &TestGroup) -> Vec<u64> {
-    let mut statement = bench.tables.prepare("SELECT trash_id FROM trash WHERE path != '' ORDER BY trash_id").unwrap();
-    let rows = statement.query_map([], |row| row.get::<_, i64>(0)).unwrap();
-    rows.map(|id| id.unwrap() as u64).collect()
+    row::all(&bench.tables, "SELECT trash_id FROM trash WHERE path != '' ORDER BY trash_id", []).unwrap()
 }
 
 fn restore(bench: &mut TestGroup, at: usize, to: Option<&str>) {
-    let found = in_trash(bench);
-    if let Some(id) = found.get(at) {
-        let command = log::RestoreTrash {
-            part: String::new(),
-            caller: Some(bench.caller("ada")),
-            trash_id: *id,
-            to: to.unwrap_or_default().to_owned(),
-            wall_millis: 1,
-        };
-        bench.code(Command::RestoreTrash(command));
+    if let Some(id) = in_trash(bench).get(at) {
+        bench.restore("ada", *id, "", to.unwrap_or_default());
     }
 }
 
 fn acknowledge_all(bench: &mut TestGroup) {
-    let made: i64 = bench.tables.query_row("SELECT releases_made FROM clusters", [], |row| row.get(0)).unwrap();
-    let command = log::ReleasesRecorded { cluster_id: ALPHA.to_vec().into(), sequence: made as u64 };
+    let sequence = row::one(&bench.tables, "SELECT releases_made FROM clusters", []).unwrap();
+    let command = log::ReleasesRecorded { cluster_id: ALPHA.to_vec().into(), sequence };
     bench.code(Command::ReleasesRecorded(command));
 }
 
@@ -238,19 +223,8 @@ fn commands_cannot_create_paths_beyond_the_length_limit() {
     assert_eq!(bench.rename("ada", "/ada/tree", &format!("/ada/{place}/tree"), false), "E_PATH");
     assert_eq!(bench.rename("ada", "/ada/tree", "/ada/other", false), "ok");
     assert_eq!(bench.delete("ada", "/ada/other", true), "ok");
-    let command = |bench: &TestGroup, to: &str| {
-        Command::RestoreTrash(log::RestoreTrash {
-            part: String::new(),
-            caller: Some(bench.caller("ada")),
-            trash_id: 1,
-            to: to.to_owned(),
-            wall_millis: 1,
-        })
-    };
-    let too_deep = command(&bench, &format!("/ada/{place}/back"));
-    assert_eq!(bench.code(too_deep), "E_PATH");
-    let back = command(&bench, "/ada/back");
-    assert_eq!(bench.code(back), "ok");
+    assert_eq!(bench.restore("ada", 1, "", &format!("/ada/{place}/back")), "E_PATH");
+    assert_eq!(bench.restore("ada", 1, "", "/ada/back"), "ok");
     // The number of components is limited as well as the length.
     let many = vec!["n"; 200].join("/");
     assert_eq!(bench.make_directory("ada", &format!("/ada/m/{many}")), "ok");

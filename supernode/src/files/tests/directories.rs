@@ -6,7 +6,7 @@ use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 
 use crate::core::visible::Visible;
-use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
+use crate::machine::fixture::{KEEP_MILLIS, TestGroup, to_metadata};
 use crate::model::names::walk::{Budget, Start, Step, Walk};
 use crate::model::schema::ROOT;
 use crate::model::snapshots::snapshot::View;
@@ -114,32 +114,20 @@ fn delete_checks_the_version_and_kind_of_its_target() {
     let mut bench = TestGroup::new();
     let old = bench.put("ada", "/ada/x");
     bench.put("ada", "/ada/x");
-    let command = |bench: &TestGroup, path: &str, version: Option<u64>| {
-        Command::Delete(log::Delete {
-            caller: Some(bench.caller("ada")),
-            path: path.to_owned(),
-            recursive: true,
-            if_version: version,
-            trash_keep_millis: 0,
-            ..log::Delete::default()
-        })
+    let delete = |bench: &mut TestGroup, path: &str, if_version| {
+        let command = log::Delete { recursive: true, if_version, ..bench.delete_command("ada", path) };
+        bench.code(Command::Delete(log::Delete { trash_keep_millis: 0, ..command }))
     };
-    let of_old = command(&bench, "/ada/x", Some(old.get()));
-    assert_eq!(bench.code(of_old), "E_VERSION");
+    assert_eq!(delete(&mut bench, "/ada/x", Some(old.get())), "E_VERSION");
     bench.make_directory("ada", "/ada/d");
-    let of_directory = command(&bench, "/ada/d", Some(1));
-    assert_eq!(bench.code(of_directory), "E_IS_A_DIRECTORY");
-    let of_bucket = command(&bench, "/ada", None);
-    assert_eq!(bench.code(of_bucket), "E_BUCKET");
+    assert_eq!(delete(&mut bench, "/ada/d", Some(1)), "E_IS_A_DIRECTORY");
+    assert_eq!(delete(&mut bench, "/ada", None), "E_BUCKET");
     for path in ["/ada/none", "/ada/x/y", "/bob", "/bob/x", "/none", "/"] {
-        let nothing = command(&bench, path, None);
-        assert_eq!(bench.code(nothing), "E_NOT_FOUND", "{path}");
+        assert_eq!(delete(&mut bench, path, None), "E_NOT_FOUND", "{path}");
     }
     // A permanently deleted item is due for release at once.
-    let of_none = command(&bench, "/ada/x", Some(0));
-    assert_eq!(bench.code(of_none), "E_VERSION", "version 0 never matches");
-    let now = command(&bench, "/ada/x", None);
-    assert_eq!(bench.code(now), "ok");
+    assert_eq!(delete(&mut bench, "/ada/x", Some(0)), "E_VERSION", "version 0 never matches");
+    assert_eq!(delete(&mut bench, "/ada/x", None), "ok");
     assert_eq!(bench.expire(10).0, 1);
     assert_eq!(bench.delete("ada", "/ada/d", false), "ok");
     assert_eq!(bench.count("directories"), 3);
@@ -173,17 +161,6 @@ fn a_command_of_a_newer_build_stops_the_member() {
     assert!(error.to_string().contains("newer build"));
 }
 
-fn restore(bench: &mut TestGroup, user: &str, trash_id: u64, to: &str) -> String {
-    let command = log::RestoreTrash {
-        part: String::new(),
-        caller: Some(bench.caller(user)),
-        trash_id,
-        to: to.to_owned(),
-        wall_millis: 0,
-    };
-    bench.code(Command::RestoreTrash(command))
-}
-
 #[test]
 fn trash_items_are_restored_by_id() {
     let mut bench = TestGroup::new();
@@ -192,16 +169,16 @@ fn trash_items_are_restored_by_id() {
     bench.put("ada", "/ada/t/u/2");
     bench.delete("ada", "/ada/f", false);
     bench.delete("ada", "/ada/t", true);
-    assert_eq!(restore(&mut bench, "bob", 1, ""), "E_NOT_FOUND");
-    assert_eq!(restore(&mut bench, "ada", 77, ""), "E_NOT_FOUND");
-    assert_eq!(restore(&mut bench, "ada", 1, "/bob/f"), "E_NOT_FOUND");
-    assert_eq!(restore(&mut bench, "root", 1, "/bob/f"), "E_OTHER_BUCKET");
-    assert_eq!(restore(&mut bench, "ada", 1, "/ada/back/f"), "ok");
-    assert_eq!(restore(&mut bench, "ada", 1, ""), "E_NOT_FOUND");
+    assert_eq!(bench.restore("bob", 1, "", ""), "E_NOT_FOUND");
+    assert_eq!(bench.restore("ada", 77, "", ""), "E_NOT_FOUND");
+    assert_eq!(bench.restore("ada", 1, "", "/bob/f"), "E_NOT_FOUND");
+    assert_eq!(bench.restore("root", 1, "", "/bob/f"), "E_OTHER_BUCKET");
+    assert_eq!(bench.restore("ada", 1, "", "/ada/back/f"), "ok");
+    assert_eq!(bench.restore("ada", 1, "", ""), "E_NOT_FOUND");
     bench.put("ada", "/ada/t");
-    assert_eq!(restore(&mut bench, "ada", 2, ""), "E_EXISTS");
-    assert_eq!(restore(&mut bench, "ada", 2, "/ada/t/x"), "E_NOT_A_DIRECTORY");
-    assert_eq!(restore(&mut bench, "ada", 2, "/ada/v"), "ok");
+    assert_eq!(bench.restore("ada", 2, "", ""), "E_EXISTS");
+    assert_eq!(bench.restore("ada", 2, "", "/ada/t/x"), "E_NOT_A_DIRECTORY");
+    assert_eq!(bench.restore("ada", 2, "", "/ada/v"), "ok");
     assert_eq!(all_files(&bench), ["/ada/back/f", "/ada/t", "/ada/v/1", "/ada/v/u/2"]);
     bench.now += 10_000;
     assert_eq!(bench.expire(10).0, 0);
@@ -209,7 +186,7 @@ fn trash_items_are_restored_by_id() {
     // The item is due, though not released yet.
     bench.delete("ada", "/ada/t", false);
     bench.now += 10_000;
-    assert_eq!(restore(&mut bench, "ada", 3, ""), "E_NOT_FOUND");
+    assert_eq!(bench.restore("ada", 3, "", ""), "E_NOT_FOUND");
 }
 
 #[test]
@@ -221,32 +198,21 @@ fn the_trash_is_emptied_by_path() {
     }
     bench.put("bob", "/bob/x");
     bench.delete("bob", "/bob/x", false);
-    let mut empty = |user: &str, path: &str, trash_ids: &[u64]| {
-        let command = log::EmptyTrash {
-            parts: false,
-            caller: Some(bench.caller(user)),
-            path: path.to_owned(),
-            trash_ids: trash_ids.to_vec(),
-        };
+    let empty = |bench: &mut TestGroup, user: &str, path: &str, trash_ids: &[u64]| {
+        let caller = Some(bench.caller(user));
+        let command = log::EmptyTrash { caller, path: path.to_owned(), trash_ids: trash_ids.to_vec(), parts: false };
         match bench.run(Command::EmptyTrash(command)) {
             Ok(Reply::Worked(worked)) => Ok(worked.count),
-            Ok(other) => panic!("{other:?}"),
-            Err(refusal) => Err(refusal.code().to_owned()),
+            other => Err(other.unwrap_err().code().to_owned()),
         }
     };
     let all = [1, 2, 3, 4, 5, 99];
-    assert_eq!(empty("bob", "/ada/a", &all), Err("E_NOT_FOUND".to_owned()));
-    assert_eq!(empty("ada", "/ada/a", &[1]), Ok(1));
-    assert_eq!(empty("ada", "/ada/a", &all), Ok(1), "skips expired items and other users' items");
+    assert_eq!(empty(&mut bench, "bob", "/ada/a", &all), Err("E_NOT_FOUND".to_owned()));
+    assert_eq!(empty(&mut bench, "ada", "/ada/a", &[1]), Ok(1));
+    assert_eq!(empty(&mut bench, "ada", "/ada/a", &all), Ok(1), "skips expired items and other users' items");
     assert_eq!(bench.expire(10).0, 2);
     assert_eq!(bench.count("trash"), 3);
-    let command = log::EmptyTrash {
-        parts: false,
-        caller: Some(bench.caller("ada")),
-        path: "/ada".to_owned(),
-        trash_ids: all.to_vec(),
-    };
-    bench.run(Command::EmptyTrash(command)).unwrap();
+    empty(&mut bench, "ada", "/ada", &all).unwrap();
     assert_eq!(bench.expire(10).0, 2);
     bench.check_accounts();
 }
@@ -276,58 +242,37 @@ fn deleted_long_paths_do_not_block_a_move() {
 fn files_and_directories_of_a_user_are_limited() {
     let mut bench = TestGroup::new();
     let caller = Some(bench.caller("ada"));
-    let try_at = |bench: &mut TestGroup, max: u64, body: Command| {
-        let reply =
-            bench.apply(log::Command { entries_per_user_max: Some(max), body: Some(body), ..log::Command::default() });
-        reply.refusal.map_or_else(|| "ok".to_owned(), |refusal| refusal.code)
-    };
     let make = |path: &str, metadata_bytes: usize| {
-        let value = "v".repeat(metadata_bytes);
-        let metadata = vec![log::Metadata { key: "k".to_owned(), value }];
-        Command::MakeDirectory(log::MakeDirectory {
-            caller,
-            path: path.to_owned(),
-            wall_millis: 1,
-            metadata,
-            ..Default::default()
-        })
+        let metadata = to_metadata(&[("k", &"v".repeat(metadata_bytes))]);
+        Command::MakeDirectory(log::MakeDirectory { caller, path: path.into(), wall_millis: 1, metadata, existing: 0 })
     };
-    assert_eq!(try_at(&mut bench, 2, make("/ada/a/b/c", 1)), "E_TOO_MANY_ENTRIES");
-    assert_eq!(try_at(&mut bench, 3, make("/ada/a/b/c", 1)), "ok");
-    assert_eq!(try_at(&mut bench, 3, make("/ada/a/b/c", 1)), "ok", "nothing is added");
+    assert_eq!(bench.code_within(2, make("/ada/a/b/c", 1)), "E_TOO_MANY_ENTRIES");
+    assert_eq!(bench.code_within(3, make("/ada/a/b/c", 1)), "ok");
+    assert_eq!(bench.code_within(3, make("/ada/a/b/c", 1)), "ok", "nothing is added");
     // Metadata takes space, too.
-    assert_eq!(try_at(&mut bench, 10, make("/ada/a/b/c", 8000)), "ok");
+    assert_eq!(bench.code_within(10, make("/ada/a/b/c", 8000)), "ok");
     assert_eq!(bench.user("ada").entries, 10);
-    assert_eq!(try_at(&mut bench, 12, make("/ada/a/b", 8000)), "E_TOO_MANY_ENTRIES");
-    assert_eq!(try_at(&mut bench, 10, make("/ada/a/b/c", 0)), "ok");
+    assert_eq!(bench.code_within(12, make("/ada/a/b", 8000)), "E_TOO_MANY_ENTRIES");
+    assert_eq!(bench.code_within(10, make("/ada/a/b/c", 0)), "ok");
     assert_eq!(bench.user("ada").entries, 3);
     let opening = bench.open_command("ada", "/ada/x/y");
-    assert_eq!(try_at(&mut bench, 4, Command::OpenUpload(opening.clone())), "E_TOO_MANY_ENTRIES");
+    assert_eq!(bench.code_within(4, Command::OpenUpload(opening.clone())), "E_TOO_MANY_ENTRIES");
     let id = bench.open_with(opening).unwrap();
     let publishing = Command::Publish(bench.publish_command(id, 100));
-    assert_eq!(try_at(&mut bench, 4, publishing), "ok", "only the upload is refused, not the command");
+    assert_eq!(bench.code_within(4, publishing), "ok", "only the upload is refused, not the command");
     assert_eq!(bench.state(id), common::lifecycle::Session::Refused);
     bench.put("ada", "/ada/f");
     let rename = |to: &str| {
         let (from, to) = ("/ada/f".to_owned(), to.to_owned());
         Command::Rename(log::Rename { caller, from, to, ..log::Rename::default() })
     };
-    assert_eq!(try_at(&mut bench, 4, rename("/ada/new/f")), "E_TOO_MANY_ENTRIES");
-    assert_eq!(try_at(&mut bench, 4, rename("/ada/a/f")), "ok");
+    assert_eq!(bench.code_within(4, rename("/ada/new/f")), "E_TOO_MANY_ENTRIES");
+    assert_eq!(bench.code_within(4, rename("/ada/a/f")), "ok");
     // Trash items count until they are released, and a restore may create parents.
     assert_eq!(bench.delete("ada", "/ada/a", true), "ok");
     assert_eq!(bench.user("ada").entries, 4);
-    let restore = |to: &str| {
-        Command::RestoreTrash(log::RestoreTrash {
-            part: String::new(),
-            caller,
-            trash_id: 1,
-            to: to.to_owned(),
-            wall_millis: 1,
-        })
-    };
-    assert_eq!(try_at(&mut bench, 4, restore("/ada/new/a")), "E_TOO_MANY_ENTRIES");
-    assert_eq!(try_at(&mut bench, 4, restore("/ada/a")), "ok");
+    assert_eq!(bench.code_within(4, bench.restore_command("ada", 1, "", "/ada/new/a")), "E_TOO_MANY_ENTRIES");
+    assert_eq!(bench.code_within(4, bench.restore_command("ada", 1, "", "/ada/a")), "ok");
     bench.check_accounts();
     assert_eq!(bench.delete("ada", "/ada/a", true), "ok");
     bench.now += KEEP_MILLIS;

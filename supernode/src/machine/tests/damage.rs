@@ -5,6 +5,7 @@ use common::time::ClusterTime;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::rights::Rights;
+use raft_server::row;
 use rusqlite::Connection;
 
 use crate::files::read::list::{Listing, recursive};
@@ -93,25 +94,11 @@ fn populated_group() -> TestGroup {
     bench.put("ada", "/ada/z");
     bench.delete("ada", "/ada/z", false);
     bench.put("ada", "/ada/gone");
-    let permanently = log::Delete {
-        caller: Some(bench.caller("ada")),
-        path: "/ada/gone".to_owned(),
-        recursive: false,
-        if_version: None,
-        trash_keep_millis: 0,
-        ..log::Delete::default()
-    };
-    bench.run(Command::Delete(permanently)).unwrap();
+    bench.delete_keeping("/ada/gone", 0);
     bench.expire(10);
     let rotate = log::RotateSigningKey { seed: vec![7; 32].into(), replaces: None };
     bench.run(Command::RotateSigningKey(rotate)).unwrap();
-    let making = log::MakeDirectory {
-        caller: Some(bench.caller("ada")),
-        path: "/ada/e".to_owned(),
-        wall_millis: 1,
-        metadata: Vec::new(),
-        ..Default::default()
-    };
+    let making = bench.directory_command("ada", "/ada/e");
     bench.apply(log::Command {
         source: None,
         dedupe: Some(log::Dedupe {
@@ -208,8 +195,8 @@ fn fill_gateway_tables(bench: &mut TestGroup, open: UploadId) {
 fn read_gateway_tables(tables: &Connection) -> rusqlite::Result<()> {
     share_target::below(tables, "/", ("", 0), ClusterTime::default(), 100)?;
     entry_grant::at(tables, "/ada/shared/")?;
-    raft_server::row::all::<Period>(tables, "SELECT * FROM entry_periods", [])?;
-    raft_server::row::all::<Save>(tables, "SELECT * FROM entry_saves", [])?;
+    row::all::<Period>(tables, "SELECT * FROM entry_periods", [])?;
+    row::all::<Save>(tables, "SELECT * FROM entry_saves", [])?;
     for one in user::after(tables, "", 100)? {
         share::of_user(tables, one.id)?;
         progress::used_bytes(tables, one.id)?;
@@ -221,9 +208,7 @@ fn read_gateway_tables(tables: &Connection) -> rusqlite::Result<()> {
 }
 
 fn ids(tables: &Connection, statement: &str) -> Vec<u64> {
-    let mut statement = tables.prepare(statement).unwrap();
-    let rows = statement.query_map([], |row| row.get::<_, i64>(0)).unwrap();
-    rows.map(|id| id.unwrap() as u64).collect()
+    row::all(tables, statement, []).unwrap()
 }
 
 /// Reads every row of every table, as requests and commands do.
@@ -412,21 +397,8 @@ fn numbers_too_large_for_the_tables_do_not_stop_the_member() {
     let commands = [
         Command::OpenUpload(opening),
         Command::AbortUpload(log::AbortUpload { caller: Some(ada), upload_id: largest, opening: None }),
-        Command::Delete(log::Delete {
-            caller: Some(ada),
-            path: "/ada/d/y".to_owned(),
-            recursive: false,
-            if_version: Some(largest),
-            trash_keep_millis: 0,
-            ..log::Delete::default()
-        }),
-        Command::RestoreTrash(log::RestoreTrash {
-            part: String::new(),
-            caller: Some(ada),
-            trash_id: largest,
-            to: String::new(),
-            wall_millis: 1,
-        }),
+        Command::Delete(log::Delete { if_version: Some(largest), ..bench.delete_command("ada", "/ada/d/y") }),
+        bench.restore_command("ada", largest, "", ""),
         Command::CreateUser(log::CreateUser {
             caller: Some(bench.caller("root")),
             name: "eve".to_owned(),
@@ -451,14 +423,6 @@ fn numbers_too_large_for_the_tables_do_not_stop_the_member() {
     let abandoned = log::AbandonedUploads { cluster_id: ALPHA.to_vec().into(), upload_ids: vec![largest] };
     assert_eq!(bench.code(Command::AbandonedUploads(abandoned)), "ok");
     // The retention time makes the expiry time overflow.
-    let for_ever = log::Delete {
-        caller: Some(ada),
-        path: "/ada/d/y".to_owned(),
-        recursive: false,
-        if_version: None,
-        trash_keep_millis: largest,
-        ..log::Delete::default()
-    };
-    assert_eq!(bench.code(Command::Delete(for_ever)), "ok");
+    bench.delete_keeping("/ada/d/y", largest);
     bench.check_accounts();
 }

@@ -150,11 +150,7 @@ fn populated_group(size: u64) -> TestGroup {
 }
 
 fn keyed_directory(bench: &TestGroup, path: &str, key: u64) -> log::Command {
-    let body = Command::MakeDirectory(log::MakeDirectory {
-        caller: Some(bench.caller("ada")),
-        path: path.to_owned(),
-        ..log::MakeDirectory::default()
-    });
+    let body = Command::MakeDirectory(bench.directory_command("ada", path));
     log::Command {
         source: None,
         dedupe: Some(log::Dedupe {

@@ -307,9 +307,7 @@ fn earlier_version_of_a_moved_lost_file_stays_restorable_until_after_the_write_o
     group.now += KEEP_MILLIS;
     assert_eq!(group.write_off("root", group.holders()), Ok(1));
     group.expire(3);
-    let caller = Some(group.caller("ada"));
-    let command = log::RestoreTrash { caller, trash_id: trash(&group)[0], ..Default::default() };
-    assert_eq!(group.code(Command::RestoreTrash(command)), "ok");
+    assert_eq!(group.restore("ada", trash(&group)[0], "", ""), "ok");
     run_timers(&mut group, 2);
     assert!(version::by_id(&group.tables, old).unwrap().is_some());
     assert_eq!(group.count("postponed_trash") + group.count("unreadable_versions"), 0);

@@ -6,7 +6,6 @@ use proto::objects::v1::{Pair as Tag, Tags};
 
 use super::*;
 use crate::objects::tests::objects::change;
-use crate::trash::tests::trash_parts::restore;
 
 impl TestGroup {
     fn changed_for(&self, mount_id: u64, path: &str) -> i64 {
@@ -42,8 +41,8 @@ fn moves_restores_and_late_publications_date_from_their_commit() {
         group.assert_dates(&["/ada/e/g"], |it| it.change_key("e/g", None, ObjectAction::SetTags(tags)));
         if !has_versions {
             group.delete("ada", "/ada/e", true);
-            group.assert_dates(&["/ada/e"], |it| restore(it, 2, "", ""));
-            group.assert_dates(&["/ada/e/f"], |it| restore(it, 1, "", "/ada/e/f"));
+            group.assert_dates(&["/ada/e"], |it| it.restore("ada", 2, "", ""));
+            group.assert_dates(&["/ada/e/f"], |it| it.restore("ada", 1, "", "/ada/e/f"));
         }
         group.check_accounts();
     }

@@ -197,17 +197,7 @@ fn replacements_keep_the_mode_from_the_level_of_safeguards() {
             assert_eq!(group.set_attributes(SHARED, path, &[("posix.mode", "0700")], &[]), "ok");
         }
         group.put("ada", "/ada/d/f");
-        let metadata = vec![log::Metadata { key: "a".into(), value: "1".into() }];
-        let caller = Some(group.caller("ada"));
-        group
-            .run(Command::MakeDirectory(log::MakeDirectory {
-                caller,
-                path: "/ada/d".into(),
-                metadata,
-                wall_millis: 1,
-                ..Default::default()
-            }))
-            .unwrap();
+        group.write_directory("/ada/d", 1, &[("a", "1")]);
         for path in ["/ada/d", "/ada/d/f"] {
             assert_eq!(group.entry(path).metadata.get("posix.mode").map(String::as_str), expected, "{path}");
         }

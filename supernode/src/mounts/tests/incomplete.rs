@@ -1,7 +1,6 @@
 //! The mark of a file whose content was refused.
 
 use super::*;
-use crate::trash::tests::trash_parts::restore;
 
 const FRAGMENT: &str = "/ada/fragment";
 
@@ -23,7 +22,7 @@ fn copies_and_restores_of_an_incomplete_file_replace_nothing() {
     assert_eq!(group.act(SHARED, Action::SetAttributes(mark)), "ok");
 
     assert_eq!(group.delete("ada", FRAGMENT, false), "ok");
-    assert_eq!(restore(&mut group, 1, "", ""), "ok");
+    assert_eq!(group.restore("ada", 1, "", ""), "ok");
     assert_replaces_nothing(&mut group, FRAGMENT);
 
     for to in ["/ada/copy", FRAGMENT] {

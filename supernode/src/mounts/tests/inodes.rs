@@ -5,7 +5,6 @@ use proto::metadata::MODIFIED_NANOS;
 use super::*;
 use crate::model::upgrade::old_levels;
 use crate::objects::tests::objects::change;
-use crate::trash::tests::trash_parts::restore;
 
 #[test]
 fn number_survives_overwrites_and_moves_but_not_copies_or_restores() {
@@ -21,7 +20,7 @@ fn number_survives_overwrites_and_moves_but_not_copies_or_restores() {
     let before = group.inode("/ada/f");
     assert_eq!(group.rename("ada", "/ada/f", "/ada/d/f", false), "ok");
     assert_eq!((group.inode("/ada/d/f"), before.number), (before, number));
-    assert_eq!(restore(&mut group, 1, "", ""), "ok");
+    assert_eq!(group.restore("ada", 1, "", ""), "ok");
     assert!(![number, group.inode("/ada/g").number].contains(&group.inode("/ada/f").number));
     assert_ne!(group.inode("/ada/f").lineage, lineage);
     group.check_accounts();
@@ -51,7 +50,7 @@ fn directory_times_change_with_every_name_within_one_millisecond() {
         |it| _ = it.put("ada", "/ada/d/f"),
         |it| _ = it.rename("ada", "/ada/d/f", "/ada/d/g", false),
         |it| _ = it.delete("ada", "/ada/d/g", false),
-        |it| _ = restore(it, 1, "", ""),
+        |it| _ = it.restore("ada", 1, "", ""),
         |it| _ = it.rename("ada", "/ada/d/g", "/ada/g", false),
         |it| _ = it.put_key("ada", "d/implicit/k", b""),
         |it| _ = it.delete_key("d/implicit/k", None),
@@ -75,25 +74,12 @@ fn directory_times_change_with_every_name_within_one_millisecond() {
 #[test]
 fn set_time_of_a_directory_lasts_until_its_names_change() {
     let mut group = TestGroup::at_level(old_levels::LOST_CONTENT);
-    let make = |group: &mut TestGroup, nanos: &str| {
-        let metadata = vec![log::Metadata { key: MODIFIED_NANOS.into(), value: nanos.into() }];
-        let (caller, path) = (Some(group.caller("ada")), "/ada/d".into());
-        group
-            .run(Command::MakeDirectory(log::MakeDirectory {
-                caller,
-                path,
-                wall_millis: 7,
-                metadata,
-                ..Default::default()
-            }))
-            .unwrap();
-    };
-    make(&mut group, "-5");
+    group.write_directory("/ada/d", 7, &[(MODIFIED_NANOS, "-5")]);
     let versions = [group.put("ada", "/ada/d/f"), group.put("ada", "/ada/d/f")];
     group.migrate(old_levels::MOUNTS);
     assert_eq!(group.inode("/ada/d/f").number, 2 * versions[1].get(), "the earlier level stored no inode");
     assert_eq!(group.inode("/ada/d").modified_nanos, -5);
-    make(&mut group, "6");
+    group.write_directory("/ada/d", 7, &[(MODIFIED_NANOS, "6")]);
     assert_eq!(group.inode("/ada/d").modified_nanos, 6);
     assert_eq!(group.write(SHARED, "/ada/d/g", CHOSEN, b""), "ok");
     assert_eq!(group.set_attributes(SHARED, "/ada/d", &[("posix.mode", "700")], &[]), "ok");

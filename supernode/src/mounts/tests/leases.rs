@@ -9,7 +9,6 @@ use super::*;
 use crate::access::tests::shares::link;
 use crate::model::backups::recovery;
 use crate::mounts::read::list;
-use crate::trash::tests::trash_parts::restore;
 
 const OTHER: Writer<'_> = ("ada", 3, false);
 
@@ -43,7 +42,7 @@ pub(super) const WRITERS: [fn(&mut TestGroup) -> String; 23] = [
     |it| it.delete("ada", "/ada/up/d/f", false),
     |it| it.delete("ada", "/ada/up/d", true),
     |it| it.delete("ada", "/ada/up", true),
-    |it| restore(it, 1, "", "/ada/up/d/restored"),
+    |it| it.restore("ada", 1, "", "/ada/up/d/restored"),
     |it| by_key(it, "up/d/f", None, ObjectAction::Delete(Default::default())),
     |it| by_key(it, "up/d/f", Some(5), ObjectAction::Delete(Default::default())),
     |it| by_key(it, "up/d/f", None, ObjectAction::SetTags(Default::default())),

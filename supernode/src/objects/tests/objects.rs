@@ -236,13 +236,7 @@ fn locked_version_survives_every_command_until_cluster_time_passes_its_retention
     for attempt in [delete.clone(), retain(true, end - 1), retain(false, end)] {
         assert_eq!(group.change_object("root", attempt).unwrap_err(), "E_LOCKED");
     }
-    let purge = |path: &str| log::Delete {
-        caller: Some(group.caller("root")),
-        path: path.into(),
-        recursive: true,
-        permanent: true,
-        ..Default::default()
-    };
+    let purge = |path| log::Delete { recursive: true, permanent: true, ..group.delete_command("root", path) };
     for (command, code) in [(purge("/ada/d/f"), "E_LOCKED"), (purge("/ada/d"), "E_VERSIONED")] {
         assert_eq!(group.code(Command::Delete(command)), code);
     }

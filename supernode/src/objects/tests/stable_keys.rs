@@ -9,12 +9,11 @@ use proto::objects::{alias, v1 as wire};
 
 use super::objects::versioned;
 use crate::files::read::list::{Listing, recursive};
-use crate::machine::fixture::TestGroup;
+use crate::machine::fixture::{TestGroup, to_metadata};
 use crate::model::names::below::KEYS_MAX;
 use crate::model::names::walk::Budget;
 use crate::model::upgrade::old_levels;
 use crate::objects::read::list;
-use crate::trash::tests::trash_parts::restore;
 
 fn with_keys(mut group: TestGroup, keys: &[&str]) -> TestGroup {
     for key in keys {
@@ -69,7 +68,7 @@ fn trash_restores_keys_in_any_order() {
                 group.newest_trash()
             });
             items.sort_by_key(|id| if is_reversed { u64::MAX - id } else { *id });
-            assert_eq!(items.map(|id| restore(&mut group, id, "", "")), ["ok"; 3]);
+            assert_eq!(items.map(|id| group.restore("ada", id, "", "")), ["ok"; 3]);
             assert_eq!(objects(&group), all);
         }
     }
@@ -77,7 +76,7 @@ fn trash_restores_keys_in_any_order() {
         let mut group = with_keys(TestGroup::new(), &["d//b", "d/k", "d/k/x"]);
         assert_eq!(group.delete("ada", "/ada/d", true), "ok");
         let id = group.newest_trash();
-        assert_eq!([part.as_str(), ""].map(|part| restore(&mut group, id, part, "")), ["ok"; 2], "{part}");
+        assert_eq!([part.as_str(), ""].map(|part| group.restore("ada", id, part, "")), ["ok"; 2], "{part}");
         assert_eq!(objects(&group), all, "{part}");
     }
 }
@@ -88,7 +87,7 @@ fn file_gets_its_name_when_the_directory_leaves_and_an_upload_replaces_it() {
     assert_eq!(group.delete("ada", "/ada/d/k", true), "ok");
     assert_eq!(paths(&group), ["/ada/d", "/ada/d/k"]);
     let id = group.newest_trash();
-    assert_eq!(restore(&mut group, id, "", ""), "ok");
+    assert_eq!(group.restore("ada", id, "", ""), "ok");
     assert_eq!(group.rename("ada", "/ada/d/k", "/ada/moved", false), "ok");
     group.put_small("ada", "/ada/d/k", b"new");
     assert_eq!(objects(&group), ["d/k=new", "moved/x=d/k/x"]);
@@ -101,7 +100,7 @@ fn migration_keeps_earlier_keys_and_empty_directories() {
     group.delete_key("d//b", None);
     group.migrate(old_levels::STABLE_KEYS);
     let id = group.newest_trash();
-    assert_eq!(restore(&mut group, id, "", ""), "ok");
+    assert_eq!(group.restore("ada", id, "", ""), "ok");
     group.put_small("ada", "/ada/d/k", b"new");
     group.put_key("ada", "kept/x", b"x").unwrap();
     group.delete_key("kept/x", None);
@@ -198,10 +197,7 @@ fn copy_by_key_finds_a_source_that_was_just_replaced() {
 
 #[test]
 fn update_keeps_attributes_and_drops_what_describes_the_old_content() {
-    let entries = |pairs: &[(&str, &str)]| -> Vec<_> {
-        pairs.iter().map(|&(key, value)| log::Metadata { key: key.into(), value: value.into() }).collect()
-    };
-    let old = entries(&[("color", "red"), (CONTENT_TYPE, "a/b"), (S3_MD5, "old"), (S3_MODIFIED, "5")]);
+    let old = to_metadata(&[("color", "red"), (CONTENT_TYPE, "a/b"), (S3_MD5, "old"), (S3_MODIFIED, "5")]);
     let digests = |md5: &[u8]| Some(wire::Digests { md5: md5.to_vec().into(), checksum: None });
     let stored = Attributes { digests: digests(b"old"), tags: vec![Pair::new("a", "b")], ..Default::default() };
     let update = |hashed: &[u8]| wire::Write {
@@ -225,7 +221,7 @@ fn update_keeps_attributes_and_drops_what_describes_the_old_content() {
             assert_eq!(group.code(Command::PutFile(command)), "ok");
             group.stat("/ada/f").unwrap()
         };
-        assert_eq!(put(b"old", Some(first), false).metadata[4..], entries(&[(MODIFIED_NANOS, "5000000000")]));
+        assert_eq!(put(b"old", Some(first), false).metadata[4..], to_metadata(&[(MODIFIED_NANOS, "5000000000")]));
         let entry = put(b"new", write, true);
         assert_eq!(entry.metadata, old[..2]);
         let expected = md5.map(|md5| Box::new(Attributes { digests: digests(md5), ..stored.clone() }));
@@ -267,7 +263,7 @@ fn versioned_file_and_directory_of_one_name_are_restored_in_any_order() {
             group.put_small("ada", &format!("/ada/{second}"), b"second");
             if source == "trash" {
                 let item = group.newest_trash();
-                assert_eq!(restore(&mut group, item, "", ""), "ok");
+                assert_eq!(group.restore("ada", item, "", ""), "ok");
             } else {
                 group.copy_file(&path, Some(id), &path).unwrap();
             }

@@ -9,7 +9,6 @@ use proptest::proptest;
 use proto::buckets::v1::difference::Kind;
 use proto::mounts::v1::{LookupRequest, Place, ReadDirectoryRequest};
 use proto::names::v1::ListOrder;
-use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{CopyFile, ListObjectsRequest, Pair, Tags, Unit};
@@ -197,8 +196,7 @@ fn apply(group: &mut TestGroup, taken: &mut Vec<(String, Observation)>, number: 
         Step::Delete(path) => drop(group.delete("ada", &path, true)),
         Step::Undelete(back) => {
             let trash_id = group.newest_trash().saturating_sub(back as u64 % 3);
-            let caller = Some(group.caller("ada"));
-            group.code(Command::RestoreTrash(log::RestoreTrash { caller, trash_id, ..Default::default() }));
+            group.restore("ada", trash_id, "", "");
         }
         Step::ReleaseTrash => group.empty_trash_fully(),
         Step::Snapshot => {

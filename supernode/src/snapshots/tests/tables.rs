@@ -1,7 +1,5 @@
 //! Fills and reads the tables of snapshots, for the tests of damaged rows.
 
-use proto::names_log::v1 as log;
-use proto::names_log::v1::command::Body as Command;
 use raft_server::row;
 use rusqlite::Connection;
 
@@ -17,8 +15,7 @@ pub(crate) fn fill(group: &mut TestGroup) {
     }
     group.snapshot("monday");
     assert_eq!(group.rename("ada", "/ada/old/moved", "/ada/old/renamed", false), "ok");
-    let (caller, path) = (Some(group.caller("ada")), "/ada/old/held".to_owned());
-    group.run(Command::Delete(log::Delete { caller, path, trash_keep_millis: 0, ..log::Delete::default() })).unwrap();
+    group.delete_keeping("/ada/old/held", 0);
     group.expire(10);
     group.begin_restore("monday", "old/same", "").unwrap();
 }

@@ -1,7 +1,6 @@
 //! Compares each forecast with what the write then does.
 
 use proto::buckets::v1::BucketConfig;
-use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::objects::v1::VersioningState;
 use proto::rights::Rights;
@@ -65,8 +64,8 @@ fn strict_trash_is_never_purged() {
 
 /// Stores one byte. Returns whether the write was admitted.
 fn put_within(group: &mut TestGroup, path: &str, entries_max: u64) -> bool {
-    let body = Some(Command::PutFile(group.put_command("ada", path, b"x")));
-    group.apply(log::Command { body, entries_per_user_max: Some(entries_max), ..Default::default() }).refusal.is_none()
+    let command = group.put_command("ada", path, b"x");
+    group.code_within(entries_max, Command::PutFile(command)) == "ok"
 }
 
 #[test]

@@ -2,4 +2,4 @@
 
 mod forecast;
 pub(crate) mod rules;
-pub(crate) mod trash_parts;
+mod trash_parts;

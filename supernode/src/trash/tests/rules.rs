@@ -8,7 +8,6 @@ use proto::objects::v1::VersioningState;
 use proto::rights::Rights;
 use raft_server::row::{self, sql};
 
-use super::trash_parts::restore;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup, only};
 use crate::model::levels;
 use crate::model::upgrade::old_levels;
@@ -102,12 +101,7 @@ fn purge_for_the_disks_frees_what_is_asked_from_one_bucket_unless_it_is_strict()
     let purge = |group: &mut TestGroup, bytes| {
         let bucket_id = group.bucket("ada").id.get();
         let purge = Some(log::PurgeForDisks { bucket_id, bytes, ..Default::default() });
-        let Ok(Reply::Worked(worked)) =
-            group.run(Command::ExpireTrash(log::ExpireTrash { limit: 10, purge, ..Default::default() }))
-        else {
-            panic!("refused");
-        };
-        worked.bytes
+        group.work(Command::ExpireTrash(log::ExpireTrash { limit: 10, purge, ..Default::default() })).bytes
     };
     assert_eq!(purge(&mut group, 101), 200);
     assert_eq!(purges(&group), ["a", "b"].map(|name| format!(" /ada/{name} size=100 limit=disks")));
@@ -121,21 +115,16 @@ fn purge_for_the_disks_frees_what_is_asked_from_one_bucket_unless_it_is_strict()
 fn trash_gives_way_to_the_limit_on_entries() {
     let mut group = TestGroup::new();
     ["a", "b"].iter().for_each(|name| put_and_delete(&mut group, &format!("/ada/{name}"), 1));
-    let entries_per_user_max = Some(group.user("ada").entries);
-    let run = |group: &mut TestGroup, body| {
-        let command = log::Command { body: Some(body), entries_per_user_max, ..log::Command::default() };
-        group.apply(command).refusal.map_or("ok".to_owned(), |refusal| refusal.code)
-    };
+    let entries_max = group.user("ada").entries;
     let put = |group: &mut TestGroup, path| {
         let command = group.put_command("ada", path, b"x");
-        run(group, Command::PutFile(command))
+        group.code_within(entries_max, Command::PutFile(command))
     };
     assert_eq!(put(&mut group, "/ada/file"), "ok");
     assert_eq!(trash(&group), ["/ada/b"]);
-    let making = log::MakeDirectory { caller: Some(group.caller("ada")), path: "/ada/d".into(), ..Default::default() };
-    assert_eq!(run(&mut group, Command::MakeDirectory(making)), "ok");
+    assert_eq!(group.code_within(entries_max, Command::MakeDirectory(group.directory_command("ada", "/ada/d"))), "ok");
     assert_eq!(put(&mut group, "/ada/more"), "E_TOO_MANY_ENTRIES");
-    assert_eq!((trash(&group).len(), Some(group.user("ada").entries)), (0, entries_per_user_max));
+    assert_eq!((trash(&group).len(), group.user("ada").entries), (0, entries_max));
 }
 
 #[test]
@@ -172,7 +161,7 @@ fn large_purge_continues_in_the_background_and_cannot_be_undone_by_a_restore() {
     put_and_delete(&mut group, "/ada/third", 100);
     assert_eq!(group.try_put("ada", "/ada/new", 300), "ok");
     assert!(group.user("ada").used_bytes > 400, "one write does bounded work");
-    assert_eq!([restore(&mut group, 3, "", ""), restore(&mut group, 2, "", "")], ["ok", "E_QUOTA"]);
+    assert_eq!([group.restore("ada", 3, "", ""), group.restore("ada", 2, "", "")], ["ok", "E_QUOTA"]);
     group.expire(1);
     assert_eq!((group.user("ada").used_bytes, group.count("trash_purges")), (400, 0));
     assert_eq!(purges(&group), ["ada /ada/tree size=200 quota=bucket", "ada /ada/second size=100 quota=bucket"]);

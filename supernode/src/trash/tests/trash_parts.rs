@@ -20,32 +20,26 @@ fn with_deleted_tree() -> TestGroup {
     group
 }
 
-pub(crate) fn restore(group: &mut TestGroup, trash_id: u64, part: &str, to: &str) -> String {
-    let (caller, part, to) = (Some(group.caller("ada")), part.to_owned(), to.to_owned());
-    group.code(Command::RestoreTrash(log::RestoreTrash { caller, trash_id, part, to, wall_millis: 1 }))
-}
-
 fn purge(group: &mut TestGroup, path: &str) -> u64 {
     let caller = Some(group.caller("ada"));
-    group
-        .run(Command::EmptyTrash(log::EmptyTrash { caller, path: path.to_owned(), trash_ids: vec![1], parts: true }))
-        .unwrap();
+    let command = log::EmptyTrash { caller, path: path.to_owned(), trash_ids: vec![1], parts: true };
+    group.run(Command::EmptyTrash(command)).unwrap();
     group.expire(10).0
 }
 
 #[test]
 fn parts_are_restored_and_the_rest_is_merged_later() {
     let mut group = with_deleted_tree();
-    assert_eq!(restore(&mut group, 1, "/ada/t/u/2", ""), "ok");
-    assert_eq!(restore(&mut group, 1, "/ada/t/w", "/ada/other"), "ok");
+    assert_eq!(group.restore("ada", 1, "/ada/t/u/2", ""), "ok");
+    assert_eq!(group.restore("ada", 1, "/ada/t/w", "/ada/other"), "ok");
     assert_eq!(all_files(&group), ["/ada/other/5", "/ada/t/u/2"]);
     for missing in ["/ada/t/u/2", "/ada/t/1/x", "/ada/t", "/ada/x/1", "/bob/t/1"] {
-        assert_eq!(restore(&mut group, 1, missing, ""), "E_NOT_FOUND", "{missing}");
+        assert_eq!(group.restore("ada", 1, missing, ""), "E_NOT_FOUND", "{missing}");
     }
     group.check_accounts();
 
     group.put("ada", "/ada/t/new");
-    assert_eq!(restore(&mut group, 1, "", ""), "ok");
+    assert_eq!(group.restore("ada", 1, "", ""), "ok");
     assert_eq!(
         all_files(&group),
         ["/ada/other/5", "/ada/t/1", "/ada/t/new", "/ada/t/u/2", "/ada/t/u/3", "/ada/t/u/v/4"]
@@ -57,9 +51,9 @@ fn parts_are_restored_and_the_rest_is_merged_later() {
 #[test]
 fn a_restored_part_outlives_the_rest() {
     let mut group = with_deleted_tree();
-    assert_eq!(restore(&mut group, 1, "/ada/t/u/v/4", ""), "ok");
+    assert_eq!(group.restore("ada", 1, "/ada/t/u/v/4", ""), "ok");
     group.now += KEEP_MILLIS;
-    assert_eq!(restore(&mut group, 1, "/ada/t/1", ""), "E_NOT_FOUND");
+    assert_eq!(group.restore("ada", 1, "/ada/t/1", ""), "E_NOT_FOUND");
     assert_eq!(group.expire(2).0, 4);
     assert_eq!(all_files(&group), ["/ada/t/u/v/4"]);
     assert_eq!(group.count("recreated_directories"), 0);
@@ -69,18 +63,18 @@ fn a_restored_part_outlives_the_rest() {
 #[test]
 fn a_merge_never_replaces_a_file_and_is_bounded() {
     let mut group = with_deleted_tree();
-    assert_eq!(restore(&mut group, 1, "/ada/t/1", ""), "ok");
+    assert_eq!(group.restore("ada", 1, "/ada/t/1", ""), "ok");
     group.put("ada", "/ada/t/u/3");
-    assert_eq!(restore(&mut group, 1, "", ""), "E_EXISTS");
-    assert_eq!(restore(&mut group, 1, "/ada/t/u", ""), "E_EXISTS", "the user created this directory");
+    assert_eq!(group.restore("ada", 1, "", ""), "E_EXISTS");
+    assert_eq!(group.restore("ada", 1, "/ada/t/u", ""), "E_EXISTS", "the user created this directory");
     assert_eq!(all_files(&group), ["/ada/t/1", "/ada/t/u/3"]);
 
     assert_eq!(group.delete("ada", "/ada/t/u", true), "ok");
     for name in 0..20 {
         group.put("ada", &format!("/ada/t/new-{name}"));
     }
-    assert_eq!(restore(&mut group, 1, "", ""), "E_EXISTS");
-    assert_eq!(restore(&mut group, 1, "", "/ada/rest"), "ok");
+    assert_eq!(group.restore("ada", 1, "", ""), "E_EXISTS");
+    assert_eq!(group.restore("ada", 1, "", "/ada/rest"), "ok");
     group.check_accounts();
 }
 
@@ -91,7 +85,7 @@ fn a_purged_part_is_released_and_the_rest_stays() {
     assert_eq!(purge(&mut group, "/ada/t/u"), 3);
     assert_eq!(purge(&mut group, "/ada/t/u"), 0);
     assert_eq!(group.user("ada").used_bytes, 100);
-    assert_eq!(restore(&mut group, 1, "", ""), "ok");
+    assert_eq!(group.restore("ada", 1, "", ""), "ok");
     assert_eq!(all_files(&group), ["/ada/t/w/5"]);
     group.check_accounts();
 }

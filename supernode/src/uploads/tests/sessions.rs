@@ -373,9 +373,7 @@ fn idle_sessions_expire() {
     bench.open_with(opening).unwrap();
     bench.now += 200;
     let expire = Command::ExpireSessions(log::ExpireSessions { idle_millis: 1_000, limit: 10, reserving_millis: None });
-    let Ok(Reply::Worked(worked)) = bench.run(expire) else {
-        panic!("refused");
-    };
+    let worked = bench.work(expire);
     assert_eq!((worked.count, worked.more), (1, false));
     assert_eq!((bench.state(silent), bench.state(busy)), (Session::Aborted, Session::Open));
     bench.check_accounts();
@@ -394,9 +392,7 @@ fn idle_sessions_release_their_reservations() {
     assert_eq!(bench.user("ada").reserved_bytes, 200);
     for _ in 0..2 {
         let command = log::ExpireSessions { idle_millis: 100_000, limit: 10, reserving_millis: Some(1_000) };
-        let Ok(Reply::Worked(worked)) = bench.run(Command::ExpireSessions(command)) else {
-            panic!("refused");
-        };
+        let worked = bench.work(Command::ExpireSessions(command));
         assert_eq!((worked.count, worked.more), (0, false));
         assert_eq!((bench.state(silent), bench.user("ada").reserved_bytes), (Session::Open, 100));
         bench.check_accounts();

@@ -5,8 +5,6 @@ use std::cell::Cell;
 use common::encryption::Cipher;
 use common::ids::BucketId;
 use common::random::Random;
-use proto::names_log::v1 as log;
-use proto::names_log::v1::command::Body as Command;
 use tempfile::TempDir;
 
 use crate::core::page;
@@ -124,9 +122,9 @@ fn the_index_changes_no_result() {
                 1 => drop(group.delete("root", &directory(), true)),
                 24 => drop(group.make_directory("root", &format!("{new}d"))),
                 25 | 26 => {
-                    let (caller, query) = (Some(group.caller("root")), "SELECT coalesce(max(trash_id), 0) FROM trash");
+                    let query = "SELECT coalesce(max(trash_id), 0) FROM trash";
                     let trash_id = raft_server::row::one(&group.tables, query, []).unwrap();
-                    group.code(Command::RestoreTrash(log::RestoreTrash { caller, trash_id, ..Default::default() }));
+                    group.restore("root", trash_id, "", "");
                 }
                 2 => {
                     group.now += KEEP_MILLIS;

@@ -4,7 +4,6 @@ use super::*;
 use crate::model::delegations::queries::{Extent, check_read};
 use crate::model::upgrade::old_levels;
 use crate::mounts::tests::uploads::opening;
-use crate::trash::tests::trash_parts::restore;
 
 /// The position of the lock in [`WRITERS`].
 const LOCK: usize = 21;
@@ -186,7 +185,7 @@ fn change_at_another_name_of_a_file_recalls() {
         |it| it.link(SHARED, "/ada/e/g", "/ada/e/i"),
         |it| it.move_to(SHARED, "/ada/e/h", "/ada/e/i"),
         |it| it.delete("ada", "/ada/e", true),
-        |it| restore(it, it.newest_trash(), "", ""),
+        |it| it.restore("ada", it.newest_trash(), "", ""),
         |it| it.delete("ada", "/ada/e/g", false),
     ];
     for (at, change) in changes.into_iter().enumerate() {

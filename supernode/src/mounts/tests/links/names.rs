@@ -5,7 +5,6 @@ use proto::mounts::LINKS_MAX;
 
 use super::*;
 use crate::model::upgrade::old_levels;
-use crate::trash::tests::trash_parts::restore;
 
 fn newest_trash(group: &TestGroup) -> u64 {
     row::one(&group.tables, "SELECT coalesce(max(trash_id), 0) FROM trash", []).unwrap()
@@ -25,7 +24,7 @@ fn count_follows_the_changes_of_every_interface() {
         group.delete("ada", path, true);
         assert_eq!(group.link_count("/ada/f"), count);
         let item = newest_trash(&group);
-        assert_eq!(restore(&mut group, item, "", ""), "ok");
+        assert_eq!(group.restore("ada", item, "", ""), "ok");
         assert_eq!(group.link_count("/ada/f"), 3);
     }
     assert_eq!(["/ada/d/5", "/ada/f"].map(|it| group.shared_number(it)), [CHOSEN; 2]);
@@ -40,7 +39,7 @@ fn restored_name_is_a_separate_file_if_the_content_has_changed() {
     group.delete("ada", "/ada/d", true);
     let item = newest_trash(&group);
     assert_eq!(group.writes_at("/ada/f").map(|it| group.act_in_place(SHARED, it)), ["ok"; 3]);
-    assert_eq!(restore(&mut group, item, "", ""), "ok");
+    assert_eq!(group.restore("ada", item, "", ""), "ok");
     assert!(group.begin_restore("s", "g", "").unwrap().finished);
     assert_eq!(["/ada/f", "/ada/g", "/ada/d/h"].map(|it| group.link_count(it)), [1; 3]);
     assert!(["/ada@s/f", "/ada/g", "/ada/d/h"].iter().all(|it| group.entry(it).digest == digest(b"old")));

@@ -7,7 +7,6 @@ use crate::machine::fixture::KEEP_MILLIS;
 use crate::model::levels;
 use crate::model::upgrade::old_levels;
 use crate::space::background::plan_thinning;
-use crate::trash::tests::trash_parts::restore;
 
 pub(super) const DATABASE: &str = "/ada/db";
 const SIZE: u64 = 100_000;
@@ -102,7 +101,7 @@ fn version_costs_its_whole_size_once_nothing_later_pays_for_it() {
     site.group.now += KEEP_MILLIS;
     site.group.expire(10);
     assert_eq!((site.group.count("trash"), site.used()), (2, SIZE + 100));
-    assert_eq!(restore(&mut site.group, 1, "", ""), "ok");
+    assert_eq!(site.group.restore("ada", 1, "", ""), "ok");
     assert_eq!(site.used(), 2 * SIZE);
 }
 

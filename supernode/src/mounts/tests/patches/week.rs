@@ -121,8 +121,8 @@ impl Week {
     fn advance(&mut self) {
         for (writers, debt) in self.pressure.take_debts(self.instant()) {
             let purge = Some(log::PurgeForDisks { bucket_id: writers.bucket.get(), bytes: debt, ..Default::default() });
-            let command = Command::ExpireTrash(log::ExpireTrash { limit: 1000, purge, ..Default::default() });
-            let Ok(Reply::Worked(worked)) = self.site.group.run(command) else { panic!("refused") };
+            let command = log::ExpireTrash { limit: 1000, purge, ..Default::default() };
+            let worked = self.site.group.work(Command::ExpireTrash(command));
             self.pressure.record_purge(&writers, debt, worked.bytes, self.instant());
         }
         self.site.group.run(Command::TrimPatches(log::TrimPatches { is_urgent: false })).unwrap();
@@ -179,9 +179,8 @@ fn run_week(seed: u64, free_mib: &[u64]) {
         reclaiming: VecDeque::new(),
     };
     week.site.group.put("bob", "/bob/deleted");
-    let caller = Some(week.site.group.caller("bob"));
     let deletion =
-        log::Delete { caller, path: "/bob/deleted".into(), trash_keep_millis: 2 * WEEK_MILLIS, ..Default::default() };
+        log::Delete { trash_keep_millis: 2 * WEEK_MILLIS, ..week.site.group.delete_command("bob", "/bob/deleted") };
     week.site.group.run(Command::Delete(deletion)).unwrap();
     week.check_room();
     let objects = (week.room().now / 2 - DATABASE_BYTES - (BUILD_FILES + 1) * MIB) / OBJECT_BYTES;

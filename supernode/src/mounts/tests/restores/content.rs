@@ -87,9 +87,9 @@ fn quota_pauses_a_restore_to_another_path() {
         group.tables.execute("UPDATE users SET quota_bytes = ?1 WHERE name = 'ada'", [bytes]).unwrap();
     };
     set_quota(&group, Some(450));
-    assert_eq!(restore(&mut group, item, "", "/ada/other"), "ok");
-    assert_eq!(restore(&mut group, item, "", "/ada/other"), "E_QUOTA");
-    assert_eq!(restore(&mut group, item, "", ""), "E_EXISTS");
+    assert_eq!(group.restore("ada", item, "", "/ada/other"), "ok");
+    assert_eq!(group.restore("ada", item, "", "/ada/other"), "E_QUOTA");
+    assert_eq!(group.restore("ada", item, "", ""), "E_EXISTS");
     set_quota(&group, None);
     group.restore_all("/ada/home", "", "/ada/other");
     assert!(FILES.iter().all(|path| group.node(&path.replace("home", "other")).is_some()));

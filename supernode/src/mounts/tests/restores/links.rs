@@ -98,9 +98,8 @@ fn name_stays_separate_if_its_restorer_may_not_write_the_file() {
     let mut group = with_links(false);
     group.grant("ada", "/ada/home", "bob", Rights::ALL.without(Rights::MANAGE));
     group.delete("ada", NAMES[1], false);
-    let caller = Some(group.caller("bob"));
-    let command = log::RestoreTrash { caller, trash_id: group.item(NAMES[1]).unwrap(), ..Default::default() };
+    let item = group.item(NAMES[1]).unwrap();
     group.rename("ada", NAMES[0], "/ada/hidden", false);
-    assert_eq!(group.code(Command::RestoreTrash(command)), "ok");
+    assert_eq!(group.restore("bob", item, "", ""), "ok");
     assert_linked(&group, &[NAMES[1]]);
 }

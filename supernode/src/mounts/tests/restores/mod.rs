@@ -12,7 +12,6 @@ use super::*;
 use crate::model::names::former::Former;
 use crate::model::trash::series::{Open, Series};
 use crate::model::write::restore_content::Progress;
-use crate::trash::tests::trash_parts::restore;
 
 const PRIVATE: [(&str, &str); 4] =
     [(UID, "5"), (MODE, "0700"), (ACL, "u::rwx,u:7:r-x,g::---,m::r-x,o::---"), ("user.note", "1")];
@@ -77,13 +76,7 @@ impl TestGroup {
     }
 
     fn delete_part_of_home(&mut self, path: &str) {
-        let command = log::Delete {
-            caller: Some(self.caller("ada")),
-            path: path.to_owned(),
-            part_of: "/ada/home".into(),
-            trash_keep_millis: KEEP_MILLIS,
-            ..Default::default()
-        };
+        let command = log::Delete { part_of: "/ada/home".into(), ..self.delete_command("ada", path) };
         assert_eq!(self.code(Command::Delete(command)), "ok");
     }
 
@@ -93,10 +86,7 @@ impl TestGroup {
 
     /// Runs one step of the restore of the newest item of `path`.
     fn restore_step(&mut self, path: &str, part: &str, to: &str) -> log::Restored {
-        let trash_id = self.item(path).unwrap();
-        let caller = Some(self.caller("ada"));
-        let command = log::RestoreTrash { caller, trash_id, part: part.into(), to: to.into(), wall_millis: 1 };
-        let reply = self.run(Command::RestoreTrash(command));
+        let reply = self.run(self.restore_command("ada", self.item(path).unwrap(), part, to));
         let Ok(Reply::Restored(restored)) = reply else { panic!("{reply:?}") };
         self.check_accounts();
         restored

@@ -19,8 +19,8 @@ fn parents_return_from_the_trash_and_merge_with_their_originals() {
         let home = group.item("/ada/home");
         group.rename("ada", "/ada/home", "/ada/other", false);
         match group.item(FILE) {
-            Some(item) => assert_eq!(restore(&mut group, item, "", ""), "ok"),
-            None => assert_eq!(restore(&mut group, home.unwrap(), FILE, ""), "ok"),
+            Some(item) => assert_eq!(group.restore("ada", item, "", ""), "ok"),
+            None => assert_eq!(group.restore("ada", home.unwrap(), FILE, ""), "ok"),
         }
         assert_eq!(group.attributes(&PARENTS), before, "{deletion:?}");
         group.set_attributes(SHARED, "/ada/home", &[(UID, "6")], &[]);
