@@ -17,7 +17,6 @@ use crate::files::read::sorted::{Order, sorted};
 use crate::machine::fixture::TestGroup;
 use crate::model::error::ApplyError;
 use crate::model::names::entry;
-use crate::model::names::walk::Budget;
 use crate::model::search::index::SearchIndex;
 use crate::model::search::query::{Matching, Query};
 use crate::model::versions::resolve;
@@ -175,17 +174,8 @@ impl Run {
     ) -> Option<Vec<String>> {
         let (path, mut after, mut found) = (at.parse().unwrap(), None::<String>, Vec::new());
         loop {
-            let (limit, budget) = (*self.pick(&[1, 3, 100]), Budget::rows(*self.pick(&[2, 1000])));
-            let page = read(&Listing {
-                path: &path,
-                prefix: "",
-                position: after.as_deref(),
-                limit,
-                budget,
-                directories: false,
-                markers: false,
-            })
-            .ok()?;
+            let first = Listing::first_page(&path, *self.pick(&[1, 3, 100]), *self.pick(&[2, 1000]));
+            let page = read(&Listing { position: after.as_deref(), ..first }).ok()?;
             found.extend(page.entries.into_iter().map(|entry| entry.path));
             after = page::position(&page.token).unwrap();
             let Some(position) = &after else { return Some(found) };
@@ -246,9 +236,8 @@ impl Run {
                 "search -iwd: {case}"
             );
 
-            let (prefix, budget, order) = ("", Budget::rows(1), Order { by: ListOrder::Size, descending: true });
-            let asked =
-                Listing { path: &path, prefix, position: None, limit: 9, budget, directories: false, markers: false };
+            let order = Order { by: ListOrder::Size, descending: true };
+            let asked = Listing::first_page(&path, 9, 1);
             let mut listed = sorted(tables, caller, &asked, order).ok().map(|page| page.entries);
             for entry in listed.iter_mut().flatten() {
                 let caller = caller.with_public(actor.public);

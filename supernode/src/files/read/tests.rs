@@ -12,7 +12,7 @@ use crate::core::refusal::Refusal;
 use crate::core::visible::Visible;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup, WINDOW_MILLIS, refusal};
 use crate::model::error::ApplyError;
-use crate::model::names::entry::{Kind, stat};
+use crate::model::names::entry::{Entry, Kind, stat};
 use crate::model::names::walk::{Budget, Start, Step, Walk};
 use crate::model::schema::ROOT;
 use crate::model::search::query::{Matching, Query};
@@ -28,30 +28,36 @@ fn path(text: &str) -> RemotePath {
     text.parse().unwrap()
 }
 
+impl<'a> Listing<'a> {
+    /// The first page of `path`, which has at most `limit` entries and reads at most `rows` rows.
+    pub(crate) fn first_page(path: &'a RemotePath, limit: usize, rows: u32) -> Self {
+        Self { path, prefix: "", position: None, limit, budget: Budget::rows(rows), directories: false, markers: false }
+    }
+
+    /// The entries of all pages that `read` returns.
+    pub(crate) fn all_pages(&self, read: impl Fn(&Listing<'_>) -> Result<Page, ApplyError>) -> Vec<Entry> {
+        let mut position: Option<String> = None;
+        let mut all = Vec::new();
+        for _ in 0..10_000 {
+            let page = read(&Listing { position: position.as_deref(), ..self.clone() }).unwrap();
+            assert!(page.entries.len() <= self.limit);
+            all.extend(page.entries);
+            position = page::position(&page.token).unwrap();
+            if position.is_none() {
+                return all;
+            }
+        }
+        panic!("the listing never ends");
+    }
+}
+
 type Lister = fn(&rusqlite::Connection, Caller, &Listing<'_>) -> Result<Page, ApplyError>;
 
 fn list_all(bench: &TestGroup, user: &str, at: &str, prefix: &str, lister: Lister, limit: usize) -> Vec<String> {
     let at = path(at);
-    let mut position: Option<String> = None;
-    let mut all = Vec::new();
-    loop {
-        let asked = Listing {
-            path: &at,
-            prefix,
-            position: position.as_deref(),
-            limit,
-            budget: Budget::rows(500),
-            directories: false,
-            markers: false,
-        };
-        let page = lister(&bench.tables, bench.as_caller(user), &asked).unwrap();
-        assert!(page.entries.len() <= limit);
-        all.extend(page.entries.into_iter().map(|entry| entry.path));
-        position = page::position(&page.token).unwrap();
-        if position.is_none() {
-            return all;
-        }
-    }
+    let asked = Listing { prefix, ..Listing::first_page(&at, limit, 500) };
+    let entries = asked.all_pages(|asked| lister(&bench.tables, bench.as_caller(user), asked));
+    entries.into_iter().map(|entry| entry.path).collect()
 }
 
 fn bench_with_files() -> TestGroup {
@@ -101,15 +107,7 @@ fn page_ends_early_at_byte_limit() {
     }
     for lister in [flat as Lister, recursive as Lister] {
         let at = path("/ada");
-        let asked = Listing {
-            path: &at,
-            prefix: "",
-            position: None,
-            limit: 1000,
-            budget: Budget::rows(5000),
-            directories: false,
-            markers: false,
-        };
+        let asked = Listing::first_page(&at, 1000, 5000);
         let page = lister(&bench.tables, bench.as_caller("ada"), &asked).unwrap();
         assert!(page.entries.len() < 300 && !page.token.is_empty());
         assert_eq!(list_all(&bench, "ada", "/ada", "", lister, 1000).len(), 300);
@@ -120,15 +118,7 @@ fn page_ends_early_at_byte_limit() {
 fn listing_continues_after_changes_between_pages() {
     let mut bench = bench_with_files();
     let at = path("/ada");
-    let asked = |position| Listing {
-        path: &at,
-        prefix: "",
-        position,
-        limit: 4,
-        budget: Budget::rows(500),
-        directories: false,
-        markers: false,
-    };
+    let asked = |position| Listing { position, ..Listing::first_page(&at, 4, 500) };
     let first = recursive(&bench.tables, bench.as_caller("ada"), &asked(None)).unwrap();
     assert_eq!(first.entries.last().unwrap().path, "/ada/ab-c");
     bench.delete("ada", "/ada/ab-c", false);
@@ -175,15 +165,7 @@ fn directories_keep_metadata() {
     assert!(kept("/ada/d").is_empty() && kept("/ada").is_empty());
     bench.rename("ada", "/ada/d/e", "/ada/f", false);
     let at = path("/ada");
-    let asked = Listing {
-        path: &at,
-        prefix: "f",
-        position: None,
-        limit: 10,
-        budget: Budget::rows(500),
-        directories: true,
-        markers: false,
-    };
+    let asked = Listing { prefix: "f", directories: true, ..Listing::first_page(&at, 10, 500) };
     for lister in [flat as Lister, recursive] {
         let page = lister(&bench.tables, bench.as_caller("ada"), &asked).unwrap();
         assert_eq!(page.entries.first().unwrap().metadata.first().unwrap().value, "2");
@@ -200,15 +182,7 @@ fn hidden_buckets_cannot_be_listed_searched_or_inferred() {
     assert_eq!(list_all(&bench, "bob", "/", "", recursive, 1), ["/bob/secret"]);
     // A forged position inside another user's bucket reveals nothing about that bucket.
     let root = RemotePath::root();
-    let forged = Listing {
-        path: &root,
-        prefix: "",
-        position: Some("bob/"),
-        limit: 10,
-        budget: Budget::rows(500),
-        directories: false,
-        markers: false,
-    };
+    let forged = Listing { position: Some("bob/"), ..Listing::first_page(&root, 10, 500) };
     let page = recursive(&bench.tables, bench.as_caller("ada"), &forged).unwrap();
     assert!(page.entries.is_empty());
     // A path that the caller may not see gets the same error message as a missing path.
@@ -238,28 +212,11 @@ fn hidden_buckets_cannot_be_listed_searched_or_inferred() {
 }
 
 fn search_all(bench: &TestGroup, user: &str, at: &str, pattern: &str, rows_max: u32) -> Vec<String> {
-    let (at, pattern) = (path(at), Query::parse(pattern, Matching::default()).unwrap());
-    let mut position: Option<String> = None;
-    let mut all = Vec::new();
-    for _ in 0..10_000 {
-        let asked = Listing {
-            path: &at,
-            prefix: "",
-            position: position.as_deref(),
-            limit: 2,
-            budget: Budget::rows(rows_max),
-            directories: false,
-            markers: false,
-        };
-        let filter = Filter { pattern: &pattern, size_min: None, size_max: None, newer_wall_millis: None };
-        let page = search(&bench.tables, bench.as_caller(user), &asked, &filter, |_, _| Ok(None)).unwrap();
-        all.extend(page.entries.into_iter().map(|entry| entry.path));
-        position = page::position(&page.token).unwrap();
-        if position.is_none() {
-            return all;
-        }
-    }
-    panic!("the search never ends");
+    let pattern = Query::parse(pattern, Matching::default()).unwrap();
+    let filter = Filter { pattern: &pattern, size_min: None, size_max: None, newer_wall_millis: None };
+    let entries = Listing::first_page(&path(at), 2, rows_max)
+        .all_pages(|asked| search(&bench.tables, bench.as_caller(user), asked, &filter, |_, _| Ok(None)));
+    entries.into_iter().map(|entry| entry.path).collect()
 }
 
 #[test]
@@ -300,15 +257,7 @@ fn search_filters_by_size_and_time() {
     }
     let (at, pattern) = (path("/ada"), Query::parse("*", Matching::default()).unwrap());
     let found = |size_min, size_max, newer_wall_millis| {
-        let asked = Listing {
-            path: &at,
-            prefix: "",
-            position: None,
-            limit: 10,
-            budget: Budget::rows(100),
-            directories: false,
-            markers: false,
-        };
+        let asked = Listing::first_page(&at, 10, 100);
         let filter = Filter { pattern: &pattern, size_min, size_max, newer_wall_millis };
         let page = search(&bench.tables, bench.as_caller("ada"), &asked, &filter, |_, _| Ok(None)).unwrap();
         page.entries.into_iter().map(|entry| entry.path).collect::<Vec<_>>()

@@ -13,7 +13,6 @@ use crate::files::read::sorted::{Order, SORTED_ENTRIES_MAX, sorted};
 use crate::machine::fixture::{TestGroup, WINDOW_MILLIS};
 use crate::model::error::split_refusal;
 use crate::model::names::entry::stat;
-use crate::model::names::walk::Budget;
 use crate::model::upgrade::old_levels;
 
 const BY_NAME: Order = Order { by: ListOrder::Name, descending: false };
@@ -21,9 +20,9 @@ const BY_SIZE: Order = Order { by: ListOrder::Size, descending: false };
 
 /// A page of two entries of `/ada`, or the code of the refusal.
 fn page(group: &TestGroup, user: &str, (prefix, order): (&str, Order), token: &str) -> Result<Page, String> {
-    let (path, position) = (&"/ada".parse().unwrap(), page::position(token).unwrap());
-    let (position, budget) = (position.as_deref(), Budget::rows(1));
-    let asked = Listing { path, prefix, position, limit: 2, budget, directories: false, markers: false };
+    let path = "/ada".parse().unwrap();
+    let position = page::position(token).unwrap();
+    let asked = Listing { prefix, position: position.as_deref(), ..Listing::first_page(&path, 2, 1) };
     let page = split_refusal(sorted(&group.tables, group.as_caller(user), &asked, order)).unwrap();
     page.map_err(|refusal| refusal.code().to_owned())
 }

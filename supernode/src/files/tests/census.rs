@@ -10,7 +10,6 @@ use raft_server::row;
 
 use crate::files::read::list::{Listing, recursive};
 use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup, refusal};
-use crate::model::names::walk::Budget;
 use crate::model::totals::installation;
 
 #[derive(Clone, Debug)]
@@ -160,15 +159,7 @@ fn acknowledge_all(bench: &mut TestGroup) {
 
 fn count_listed(bench: &TestGroup) -> u64 {
     let path = "/".parse().unwrap();
-    let asked = Listing {
-        path: &path,
-        prefix: "",
-        directories: false,
-        markers: false,
-        position: None,
-        limit: 1000,
-        budget: Budget::rows(10_000),
-    };
+    let asked = Listing::first_page(&path, 1000, 10_000);
     let page = recursive(&bench.tables, bench.as_caller("root"), &asked).unwrap();
     assert_eq!(page.token, "");
     page.entries.len() as u64
@@ -233,15 +224,7 @@ fn commands_cannot_create_paths_beyond_the_length_limit() {
     // If an overlong path exists anyway, a listing fails instead of omitting it.
     bench.tables.execute("UPDATE directories SET name = ?1 WHERE name = 'back'", ["b".repeat(3000)]).unwrap();
     let path = "/ada".parse().unwrap();
-    let asked = Listing {
-        path: &path,
-        prefix: "",
-        directories: false,
-        markers: false,
-        position: None,
-        limit: 1000,
-        budget: Budget::rows(10_000),
-    };
+    let asked = Listing::first_page(&path, 1000, 10_000);
     let refusal = refusal(recursive(&bench.tables, bench.as_caller("ada"), &asked));
     assert!(refusal.message().contains("too long for any request"), "{refusal}");
 }

@@ -6,9 +6,8 @@ use std::collections::BTreeMap;
 use proptest::prelude::{ProptestConfig, Strategy, prop, prop_oneof};
 use proptest::{prop_assert_eq, proptest};
 
-use crate::files::read::list::{Listing, flat, recursive};
+use crate::files::read::list::{Listing, recursive};
 use crate::machine::fixture::TestGroup;
-use crate::model::names::walk::Budget;
 
 /// A file, identified by its version, or a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,27 +158,9 @@ fn apply_to_both(bench: &mut TestGroup, model: &mut Model, operation: &Operation
 fn pages(bench: &TestGroup, path: &str, deep: bool, limit: usize) -> Vec<(String, u64)> {
     let caller = bench.as_caller("ada");
     let path = path.parse().unwrap();
-    let mut position = None;
-    let mut all = Vec::new();
-    loop {
-        let asked = Listing {
-            path: &path,
-            prefix: "",
-            position: position.as_deref(),
-            limit,
-            budget: Budget::rows(1000),
-            directories: false,
-            markers: false,
-        };
-        let page =
-            if deep { recursive(&bench.tables, caller, &asked) } else { flat(&bench.tables, caller, &asked) }.unwrap();
-        let shown = page.entries.iter();
-        all.extend(shown.map(|entry| (entry.path.clone(), entry.file.as_ref().map_or(0, |file| file.version.get()))));
-        position = crate::core::page::position(&page.token).unwrap();
-        if position.is_none() {
-            return all;
-        }
-    }
+    let read = if deep { recursive } else { flat };
+    let entries = Listing::first_page(&path, limit, 1000).all_pages(|asked| read(&bench.tables, caller, asked));
+    entries.into_iter().map(|entry| (entry.path, entry.file.map_or(0, |file| file.version.get()))).collect()
 }
 
 proptest! {

@@ -24,7 +24,6 @@ use crate::model::clusters::reconcile::StoredFile;
 use crate::model::clusters::{backlog, policy};
 use crate::model::error::ApplyError;
 use crate::model::names::entry::stat;
-use crate::model::names::walk::Budget;
 use crate::model::names::{arrival, history, past_imports, subtree_totals};
 use crate::model::totals::installation;
 use crate::model::trash::{deadline, purge, reschedule, spare, trash_item};
@@ -226,15 +225,8 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
         }
         grant::held_below(tables, one.id, "/", Rights::ALL, 10)?;
         requests::find(tables, one.id, IdempotencyKey::new([9; 16]))?;
-        let listed = Listing {
-            path: &common::path::RemotePath::root(),
-            prefix: "",
-            directories: true,
-            markers: false,
-            position: None,
-            limit: 100,
-            budget: Budget::rows(1000),
-        };
+        let root = common::path::RemotePath::root();
+        let listed = Listing { directories: true, ..Listing::first_page(&root, 100, 1000) };
         recursive(tables, one.unrestricted_caller(), &listed)?;
     }
     read_gateway_tables(tables)?;

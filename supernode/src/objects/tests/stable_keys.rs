@@ -11,7 +11,6 @@ use super::objects::versioned;
 use crate::files::read::list::{Listing, recursive};
 use crate::machine::fixture::{TestGroup, to_metadata};
 use crate::model::names::below::KEYS_MAX;
-use crate::model::names::walk::Budget;
 use crate::model::upgrade::old_levels;
 use crate::objects::read::list;
 
@@ -36,8 +35,8 @@ fn objects(group: &TestGroup) -> Vec<String> {
 }
 
 fn paths(group: &TestGroup) -> Vec<String> {
-    let (path, budget) = (&"/ada".parse().unwrap(), Budget::rows(1000));
-    let asked = Listing { path, prefix: "", directories: true, markers: false, position: None, limit: 100, budget };
+    let path = "/ada".parse().unwrap();
+    let asked = Listing { directories: true, ..Listing::first_page(&path, 100, 1000) };
     recursive(&group.tables, group.as_caller("ada"), &asked).unwrap().entries.into_iter().map(|it| it.path).collect()
 }
 

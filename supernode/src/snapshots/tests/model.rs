@@ -13,11 +13,11 @@ use proto::names_log::v1::command::Body as Command;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{CopyFile, ListObjectsRequest, Pair, Tags, Unit};
 
-use crate::core::page;
 use crate::files::read::details::add_details;
 use crate::files::read::list::{self, Listing, Page};
 use crate::files::read::sorted::{Order, sorted};
 use crate::machine::fixture::TestGroup;
+use crate::model::error::ApplyError;
 use crate::model::names::entry::{self, Entry};
 use crate::model::names::walk::Budget;
 use crate::mounts::read::nodes;
@@ -67,25 +67,8 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 /// All pages of a listing.
-fn pages(path: &RemotePath, query: impl Fn(&Listing<'_>) -> Page) -> Vec<Entry> {
-    let (mut entries, mut position) = (Vec::new(), None);
-    loop {
-        let budget = Budget::rows(1000);
-        let page = query(&Listing {
-            path,
-            prefix: "",
-            directories: true,
-            markers: false,
-            position: position.as_deref(),
-            limit: 2,
-            budget,
-        });
-        entries.extend(page.entries);
-        position = page::position(&page.token).unwrap();
-        if position.is_none() {
-            return entries;
-        }
-    }
+fn pages(path: &RemotePath, query: impl Fn(&Listing<'_>) -> Result<Page, ApplyError>) -> Vec<Entry> {
+    Listing { directories: true, ..Listing::first_page(path, 2, 1000) }.all_pages(query)
 }
 
 /// The content and the tags.
@@ -105,7 +88,7 @@ fn observe(group: &TestGroup, bucket: &str) -> Observation {
     let (tables, ada, top) = (&group.tables, group.as_caller("ada"), format!("/{bucket}").parse().unwrap());
     let mut seen =
         Observation { keys: BTreeMap::new(), paths: BTreeMap::new(), sizes: BTreeMap::new(), answers: Vec::new() };
-    let mut all = pages(&top, |asked| list::recursive(tables, ada, asked).unwrap());
+    let mut all = pages(&top, |asked| list::recursive(tables, ada, asked));
     all.push(entry::stat(tables, ada, &top).unwrap());
     add_details(tables, ada, ClusterTime::default(), &mut all).unwrap();
     for mut entry in all {
@@ -116,8 +99,8 @@ fn observe(group: &TestGroup, bucket: &str) -> Observation {
         let file = entry.file.map(|file| (group.read(&entry.path, None).unwrap(), tags(file)));
         if file.is_none() {
             let order = Order { by: ListOrder::Size, descending: true };
-            seen.answers.push(format!("{:?}", pages(&path, |asked| list::flat(tables, ada, asked).unwrap())));
-            seen.answers.push(format!("{:?}", pages(&path, |asked| sorted(tables, ada, asked, order).unwrap())));
+            seen.answers.push(format!("{:?}", pages(&path, |asked| list::flat(tables, ada, asked))));
+            seen.answers.push(format!("{:?}", pages(&path, |asked| sorted(tables, ada, asked, order))));
         }
         seen.paths.insert(entry.path.replacen(bucket, "ada", 1), file);
     }

@@ -10,7 +10,6 @@ use tempfile::TempDir;
 use crate::core::page;
 use crate::files::read::list::Listing;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup};
-use crate::model::names::walk::Budget;
 use crate::model::schema::NAME_CHANGES_KEPT;
 use crate::model::search::index::{Error, Progress, SearchIndex};
 use crate::model::search::query::{Matching, Query};
@@ -70,16 +69,8 @@ impl Supernode {
         };
         let (mut pages, mut after) = (Vec::new(), None);
         while pages.is_empty() || after.is_some() {
-            let (position, budget) = (after.as_deref(), Budget::rows(rows));
-            let asked = Listing {
-                path: &at,
-                prefix: "",
-                position,
-                limit: 7,
-                budget,
-                directories: self.directories,
-                markers: false,
-            };
+            let first = Listing::first_page(&at, 7, rows);
+            let asked = Listing { position: after.as_deref(), directories: self.directories, ..first };
             let page = search(tables, self.group.as_caller(user), &asked, &filter, index).unwrap();
             let next = page::position(&page.token).unwrap();
             assert!(next.is_none() || next > after, "every page makes progress");
