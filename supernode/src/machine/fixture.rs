@@ -4,6 +4,7 @@ use common::ids::{UploadId, UserId, VersionId};
 use common::lifecycle::Session;
 use common::time::ClusterTime;
 use consensus::{FeatureLevel, level_of_tables};
+use proto::access::v1::GrantKind;
 use proto::audit::v1::Record;
 use proto::buckets::v1::BucketConfig;
 use proto::names_log::v1 as log;
@@ -15,6 +16,7 @@ use rusqlite::Connection;
 use rusqlite::types::Value;
 
 use super::apply::apply;
+use crate::core::fingerprint;
 use crate::core::key_id::AccessKeyId;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
@@ -100,6 +102,18 @@ impl TestGroup {
         self.run(body).map_or_else(|refusal| refusal.code().to_owned(), |_| "ok".to_owned())
     }
 
+    /// `body` as a request of `user`, under an idempotency key that is created now.
+    pub(crate) fn keyed(&self, user: &str, key: [u8; 16], body: Command) -> log::Command {
+        let dedupe = log::Dedupe {
+            user_id: self.caller(user).user_id,
+            key: key.to_vec().into(),
+            key_born_millis: self.now,
+            command_digest: fingerprint::of_request(&body),
+            ..log::Dedupe::default()
+        };
+        log::Command { dedupe: Some(dedupe), body: Some(body), ..log::Command::default() }
+    }
+
     /// Like [`TestGroup::code`], with a limit on the files and directories of each user.
     pub(crate) fn code_within(&mut self, entries_max: u64, body: Command) -> String {
         let command = log::Command { body: Some(body), entries_per_user_max: Some(entries_max), ..Default::default() };
@@ -138,18 +152,43 @@ impl TestGroup {
 
     /// Replaces the rights of `grantee`, which is a group if it begins with `@`, and everyone if it is `*`.
     pub(crate) fn grant(&mut self, user: &str, path: &str, grantee: &str, rights: Rights) -> String {
-        let (to_group, to_everyone) = (grantee.starts_with('@'), grantee == "*");
-        let (path, grantee) = (path.to_owned(), grantee.trim_start_matches(['@', '*']).to_owned());
-        let (add, remove) = (rights.bits(), Rights::ALL.bits());
-        self.change(
-            user,
-            Change::Grant(log::ChangeGrant { path, grantee, to_group, add, remove, to_everyone, kind: 0 }),
-        )
+        self.change_grant(user, path, grantee, GrantKind::Unspecified, rights)
+    }
+
+    /// Replaces the rights of `grantee` in the grants of one kind.
+    pub(crate) fn change_grant(
+        &mut self,
+        user: &str,
+        path: &str,
+        grantee: &str,
+        kind: GrantKind,
+        rights: Rights,
+    ) -> String {
+        let change = log::ChangeGrant {
+            path: path.into(),
+            grantee: grantee.trim_start_matches(['@', '*']).into(),
+            to_group: grantee.starts_with('@'),
+            add: rights.bits(),
+            remove: Rights::ALL.bits(),
+            to_everyone: grantee == "*",
+            kind: kind.into(),
+        };
+        self.change(user, Change::Grant(change))
     }
 
     pub(crate) fn set_member(&mut self, group: &str, user: &str, is_member: bool) -> String {
         let (add, remove) = (Vec::from_iter(is_member.then(|| user.to_owned())), vec![user.to_owned()]);
         self.change("root", Change::Members(log::ChangeMembers { group: group.to_owned(), add, remove }))
+    }
+
+    pub(crate) fn set_enabled(&mut self, caller: &str, user: &str, enabled: bool) -> String {
+        let user_id = self.user(user).id.get();
+        self.code(Command::SetUserEnabled(log::SetUserEnabled { caller: Some(self.caller(caller)), user_id, enabled }))
+    }
+
+    pub(crate) fn set_role(&mut self, caller: &str, user: &str, admin: bool) -> String {
+        let user_id = self.user(user).id.get();
+        self.code(Command::SetRole(log::SetRole { caller: Some(self.caller(caller)), user_id, admin }))
     }
 
     /// Creates a key that lasts [`WINDOW_MILLIS`]. Returns a name that stands for the key, or the code of the refusal.

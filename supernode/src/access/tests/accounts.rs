@@ -7,7 +7,6 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 
-use crate::core::fingerprint;
 use crate::machine::fixture::{ALPHA, TestGroup, WINDOW_MILLIS, user_command};
 use crate::model::access::{key, revocation, user};
 use crate::model::buckets::bucket;
@@ -15,20 +14,9 @@ use crate::model::uploads::session;
 use crate::uploads;
 use crate::uploads::apply::open_upload::precheck as precheck_upload;
 
-fn enable(bench: &TestGroup, caller: &str, user: &str, enabled: bool) -> Command {
-    Command::SetUserEnabled(log::SetUserEnabled {
-        caller: Some(bench.caller(caller)),
-        user_id: bench.user(user).id.get(),
-        enabled,
-    })
-}
-
-fn password(bench: &TestGroup, caller: &str, user_id: u64) -> Command {
-    Command::SetPassword(log::SetPassword {
-        caller: Some(bench.caller(caller)),
-        user_id,
-        password_hash: "another".to_owned(),
-    })
+fn set_password(bench: &mut TestGroup, caller: &str, user_id: u64) -> String {
+    let caller = Some(bench.caller(caller));
+    bench.code(Command::SetPassword(log::SetPassword { caller, user_id, password_hash: "another".to_owned() }))
 }
 
 #[test]
@@ -74,13 +62,11 @@ fn only_administrators_set_the_replication_factor() {
         ("root", "ada", 6, "E_COPIES"),
         ("root", "ada", 3, "ok"),
     ] {
-        let command = set(&bench, caller, name, copies);
-        assert_eq!(bench.code(command), code);
+        assert_eq!(bench.code(set(&bench, caller, name, copies)), code);
     }
     assert_eq!(opened(&mut bench, "/ada/b/c"), 3);
     assert_eq!(bucket::count_with_one_copy(&bench.tables).unwrap(), 0);
-    let command = set(&bench, "root", "ada", 1);
-    assert_eq!(bench.code(command), "ok");
+    assert_eq!(bench.code(set(&bench, "root", "ada", 1)), "ok");
     assert_eq!(bucket::count_with_one_copy(&bench.tables).unwrap(), 1);
 }
 
@@ -99,8 +85,7 @@ fn only_administrators_set_user_quotas() {
         ("root", ada, None, "ok"),
     ] {
         let before = bench.user("ada").quota_bytes;
-        let command = set(&bench, caller, user_id, quota);
-        assert_eq!(bench.code(command), code);
+        assert_eq!(bench.code(set(&bench, caller, user_id, quota)), code);
         assert_eq!(bench.user("ada").quota_bytes, if code == "ok" { quota } else { before });
     }
     assert_eq!(bench.user("bob").quota_bytes, None);
@@ -119,58 +104,40 @@ fn password_change_revokes_old_tokens() {
     let mut bench = TestGroup::new();
     let old = bench.caller("ada");
     let ada = old.user_id;
-    let by_bob = password(&bench, "bob", ada);
-    assert_eq!(bench.code(by_bob), "E_DENIED");
-    let by_ada = password(&bench, "ada", ada);
-    assert_eq!(bench.code(by_ada), "ok");
+    assert_eq!(set_password(&mut bench, "bob", ada), "E_DENIED");
+    assert_eq!(set_password(&mut bench, "ada", ada), "ok");
     assert_eq!(bench.user("ada").password_hash, "another");
     let mut opening = bench.open_command("ada", "/ada/x");
     opening.caller = Some(old);
     assert_eq!(bench.code(Command::OpenUpload(opening)), "E_TOKEN_REVOKED");
     assert_eq!(bench.make_directory("ada", "/ada/d"), "ok");
-    let by_root = password(&bench, "root", ada);
-    assert_eq!(bench.code(by_root), "ok");
-    let of_nobody = password(&bench, "root", 999);
-    assert_eq!(bench.code(of_nobody), "E_USER_NOT_FOUND");
+    assert_eq!(set_password(&mut bench, "root", ada), "ok");
+    assert_eq!(set_password(&mut bench, "root", 999), "E_USER_NOT_FOUND");
 }
 
 #[test]
 fn role_change_needs_an_administrator_and_keeps_the_last_one() {
     let mut bench = TestGroup::new();
-    let set = |bench: &TestGroup, caller: &str, user: &str, admin| {
-        let (caller, user_id) = (Some(bench.caller(caller)), bench.user(user).id.get());
-        Command::SetRole(log::SetRole { caller, user_id, admin })
-    };
-    let by_ada = set(&bench, "ada", "ada", true);
-    assert_eq!(bench.code(by_ada), "E_DENIED");
-    let last = set(&bench, "root", "root", false);
-    assert_eq!(bench.code(last), "E_LAST_ADMIN");
+    assert_eq!(bench.set_role("ada", "ada", true), "E_DENIED");
+    assert_eq!(bench.set_role("root", "root", false), "E_LAST_ADMIN");
     let (ada, root) = (bench.caller("ada"), bench.caller("root"));
-    let promoted = set(&bench, "root", "ada", true);
-    assert_eq!(bench.code(promoted), "ok");
+    assert_eq!(bench.set_role("root", "ada", true), "ok");
     assert_eq!(bench.caller("ada"), ada, "existing logins remain valid after a promotion");
-    let demoted = set(&bench, "ada", "root", false);
-    assert_eq!(bench.code(demoted), "ok");
+    assert_eq!(bench.set_role("ada", "root", false), "ok");
     assert_ne!(bench.caller("root"), root, "a demotion revokes existing logins");
-    let by_root = set(&bench, "root", "bob", true);
-    assert_eq!(bench.code(by_root), "E_DENIED");
-    let disabled = enable(&bench, "ada", "ada", false);
-    assert_eq!(bench.code(disabled), "E_LAST_ADMIN");
+    assert_eq!(bench.set_role("root", "bob", true), "E_DENIED");
+    assert_eq!(bench.set_enabled("ada", "ada", false), "E_LAST_ADMIN");
 }
 
 #[test]
 fn disabled_user_is_refused_and_the_last_administrator_stays_enabled() {
     let mut bench = TestGroup::new();
-    let last = enable(&bench, "root", "root", false);
-    assert_eq!(bench.code(last), "E_LAST_ADMIN");
-    let by_bob = enable(&bench, "bob", "ada", false);
-    assert_eq!(bench.code(by_bob), "E_DENIED");
-    let disable = enable(&bench, "root", "ada", false);
-    assert_eq!(bench.code(disable.clone()), "ok");
-    assert_eq!(bench.code(disable), "ok");
+    assert_eq!(bench.set_enabled("root", "root", false), "E_LAST_ADMIN");
+    assert_eq!(bench.set_enabled("bob", "ada", false), "E_DENIED");
+    assert_eq!(bench.set_enabled("root", "ada", false), "ok");
+    assert_eq!(bench.set_enabled("root", "ada", false), "ok");
     assert_eq!(bench.make_directory("ada", "/ada/d"), "E_TOKEN_REVOKED");
-    let again = enable(&bench, "root", "ada", true);
-    assert_eq!(bench.code(again), "ok");
+    assert_eq!(bench.set_enabled("root", "ada", true), "ok");
     assert_eq!(bench.make_directory("ada", "/ada/d"), "ok");
 }
 
@@ -209,8 +176,7 @@ fn revoked_login_can_see_and_abort_only_its_own_uploads() {
     let own = bench.open("ada", "/ada/x");
     let continued = bench.open_command("ada", "/ada/y");
     let taken_over = bench.open_with(continued.clone()).unwrap();
-    let by_root = password(&bench, "root", lost.user_id);
-    assert_eq!(bench.code(by_root), "ok");
+    assert_eq!(set_password(&mut bench, "root", lost.user_id), "ok");
     let next = log::Caller { login_id: 2, ..bench.caller("ada") };
     let opening = log::OpenUpload { caller: Some(next), ..bench.open_command("ada", "/ada/z") };
     let later = bench.open_with(opening).unwrap();
@@ -238,11 +204,9 @@ fn every_revocation_is_listed_for_chunkservers() {
     let mut bench = TestGroup::new();
     let (ada, bob) = (bench.caller("ada").user_id, bench.caller("bob").user_id);
     assert_eq!(bench.code(logout(bench.caller("ada"), Some(1))), "ok");
-    let disable = enable(&bench, "root", "bob", false);
-    assert_eq!(bench.code(disable), "ok");
+    assert_eq!(bench.set_enabled("root", "bob", false), "ok");
     assert_eq!(revocations(&bench, 0), [(ada, Some(1), 0), (bob, None, 2)]);
-    let by_root = password(&bench, "root", ada);
-    assert_eq!(bench.code(by_root), "ok");
+    assert_eq!(set_password(&mut bench, "root", ada), "ok");
     assert_eq!(revocations(&bench, 0), [(bob, None, 2), (ada, None, 2)], "one row covers all logins");
     assert_eq!(revocations(&bench, 2), [(ada, None, 2)]);
     // A revocation of all logins is kept forever. A revocation of one login is deleted once its tickets have expired.
@@ -268,23 +232,10 @@ fn too_many_single_logouts_end_all_logins_of_the_user() {
     assert_eq!(code_for(&mut bench, log::Caller { login_id: 5, ..ada }), "E_TOKEN_REVOKED");
 }
 
-/// Builds a command that deletes `path`, with a fixed idempotency key whose creation time is `born`.
-fn keyed_delete(bench: &TestGroup, path: &str, born: u64) -> log::Command {
-    let body = Command::Delete(log::Delete { trash_keep_millis: 1, ..bench.delete_command("ada", path) });
-    log::Command {
-        source: None,
-        dedupe: Some(log::Dedupe {
-            user_id: bench.caller("ada").user_id,
-            key: vec![5; 16].into(),
-            key_born_millis: born,
-            command_digest: fingerprint::of_request(&body),
-            ..log::Dedupe::default()
-        }),
-        body: Some(body),
-        entries_per_user_max: None,
-        buckets_per_user_max: None,
-        proposed_nanos: None,
-    }
+/// Builds a command that deletes `path`, with a fixed idempotency key.
+fn keyed_delete(bench: &TestGroup, path: &str) -> log::Command {
+    let deletion = log::Delete { trash_keep_millis: 1, ..bench.delete_command("ada", path) };
+    bench.keyed("ada", [5; 16], Command::Delete(deletion))
 }
 
 #[test]
@@ -292,7 +243,7 @@ fn a_request_with_a_key_is_applied_once() {
     let mut bench = TestGroup::new();
     bench.put("ada", "/ada/x");
     bench.put("ada", "/ada/y");
-    let asked = keyed_delete(&bench, "/ada/x", bench.now);
+    let asked = keyed_delete(&bench, "/ada/x");
     let first = bench.apply(asked.clone());
     assert!(first.refusal.is_none());
     // A new file appears at the path. The late duplicate must not delete it.
@@ -300,7 +251,7 @@ fn a_request_with_a_key_is_applied_once() {
     assert_eq!(bench.apply(asked.clone()), first);
     assert_eq!(bench.count("files"), 2);
     // Another command under the same key does not get the stored reply.
-    let other = keyed_delete(&bench, "/ada/y", bench.now);
+    let other = keyed_delete(&bench, "/ada/y");
     assert_eq!(bench.apply(other).refusal.unwrap().code, "E_KEY_REUSED");
     assert_eq!(bench.count("files"), 2);
     // Once the reply is deleted, its key is refused, and the command is not applied.
@@ -317,7 +268,7 @@ fn leaders_with_different_windows_apply_a_key_once() {
     let mut bench = TestGroup::new();
     bench.put("ada", "/ada/x");
     bench.now = 500_000;
-    let asked = keyed_delete(&bench, "/ada/x", bench.now);
+    let asked = keyed_delete(&bench, "/ada/x");
     assert!(bench.apply(asked.clone()).refusal.is_none());
     bench.put("ada", "/ada/x");
     let opening = bench.open_command("ada", "/ada/z");
@@ -345,29 +296,31 @@ fn leaders_with_different_windows_apply_a_key_once() {
     // No leader can raise the cutoff so far that it refuses keys created after the command.
     bench.run(forget(u64::MAX)).unwrap();
     bench.now += 1;
-    let fresh = keyed_delete(&bench, "/ada/x", bench.now);
+    let fresh = keyed_delete(&bench, "/ada/x");
     assert!(bench.apply(fresh).refusal.is_none());
 }
 
-/// Fills the reply store with refused deletions of long paths, each under its own key.
 #[test]
 fn retry_with_a_request_digest_finds_a_reply_from_before_the_upgrade() {
     let mut bench = TestGroup::new();
     bench.put("ada", "/ada/x");
-    let mut command = keyed_delete(&bench, "/ada/x", bench.now);
+    let mut command = keyed_delete(&bench, "/ada/x");
     let first = bench.apply(command.clone());
     assert_eq!((&first.refusal, &first.rpc_reply), (&None, &None));
     command.dedupe.as_mut().unwrap().request_digest = vec![1; 32].into();
     assert_eq!(bench.apply(command), first);
 }
 
+/// Fills the reply store with refused deletions of long paths, each under its own key.
 #[test]
 fn the_replies_to_one_user_take_a_bounded_space() {
     let mut bench = TestGroup::new();
     let long = format!("/ada/{}", vec!["x".repeat(250); 10].join("/"));
     let ask = |bench: &mut TestGroup, key: u64, born: u64| {
-        let mut command = keyed_delete(bench, &long, born);
-        command.dedupe.as_mut().unwrap().key = u128::from(key).to_be_bytes().to_vec().into();
+        let mut command = keyed_delete(bench, &long);
+        let dedupe = command.dedupe.as_mut().unwrap();
+        dedupe.key = u128::from(key).to_be_bytes().to_vec().into();
+        dedupe.key_born_millis = born;
         bench.apply(command).refusal.unwrap().code
     };
     let begun = bench.now;
@@ -384,18 +337,8 @@ fn the_replies_to_one_user_take_a_bounded_space() {
     assert_eq!(ask(&mut bench, 5, begun + 6), "E_KEY_EXPIRED");
     assert_eq!(ask(&mut bench, 999, begun + 6), "E_KEY_EXPIRED");
     // The keys of other users are not affected.
-    let making = bench.directory_command("bob", "/bob/d");
-    let command = log::Command {
-        dedupe: Some(log::Dedupe {
-            user_id: bench.caller("bob").user_id,
-            key: vec![5; 16].into(),
-            key_born_millis: begun,
-            command_digest: vec![5; 32].into(),
-            ..log::Dedupe::default()
-        }),
-        body: Some(Command::MakeDirectory(making)),
-        ..log::Command::default()
-    };
+    let mut command = bench.keyed("bob", [5; 16], Command::MakeDirectory(bench.directory_command("bob", "/bob/d")));
+    command.dedupe.as_mut().unwrap().key_born_millis = begun;
     assert_eq!(bench.apply(command).refusal, None);
     bench.now += WINDOW_MILLIS + 60_001;
     let forget = bench.forget_command(&[], 0, 1000);
@@ -428,8 +371,7 @@ fn disabled_user_can_still_learn_upload_outcomes() {
     let (sealed, open) = (bench.open("ada", "/ada/a"), bench.open("ada", "/ada/b"));
     let of_bob = bench.open("bob", "/bob/x");
     let ada = bench.caller("ada");
-    let disable = log::SetUserEnabled { caller: Some(bench.caller("root")), user_id: ada.user_id, enabled: false };
-    bench.run(Command::SetUserEnabled(disable)).unwrap();
+    assert_eq!(bench.set_enabled("root", "ada", false), "ok");
     assert_eq!(bench.publish(sealed, 1), "E_DENIED");
     let mut abort = |id: UploadId| {
         let command = log::AbortUpload { caller: Some(ada), upload_id: id.get(), opening: None };
@@ -468,11 +410,7 @@ fn uploads_that_fail_are_bounded_and_forgotten_in_any_order() {
         ended.push(id);
     }
     assert_eq!(open(&mut bench), Err("E_TOO_MANY_UPLOADS".to_owned()));
-    let kept: i64 = bench
-        .tables
-        .query_row("SELECT sum(length(metadata)) FROM uploads WHERE state != 1", [], |row| row.get(0))
-        .unwrap();
-    assert_eq!(kept, 0, "ended sessions keep no metadata");
+    assert_eq!(bench.count("uploads WHERE state != 1 AND length(metadata) > 0"), 0, "ended sessions keep no metadata");
     let recorded = log::AbandonedUploads {
         cluster_id: ALPHA.to_vec().into(),
         upload_ids: ended.iter().map(|id| id.get()).collect(),

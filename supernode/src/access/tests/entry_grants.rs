@@ -2,7 +2,6 @@
 
 use common::ids::UserId;
 use proto::access::v1::GrantKind;
-use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::objects::v1 as objects;
 use proto::objects::v1::change::Action;
@@ -22,27 +21,6 @@ pub(super) const PAY: &str = "/ada/a/hr/pay";
 const PAUSED: &str = "/ada/a/hr (paused)";
 
 impl TestGroup {
-    /// Replaces the rights of `grantee` in the grants of one kind.
-    pub(super) fn change_grant(
-        &mut self,
-        user: &str,
-        path: &str,
-        grantee: &str,
-        kind: GrantKind,
-        rights: Rights,
-    ) -> String {
-        let change = log::ChangeGrant {
-            path: path.into(),
-            grantee: grantee.trim_start_matches(['@', '*']).into(),
-            to_group: grantee.starts_with('@'),
-            add: rights.bits(),
-            remove: Rights::ALL.bits(),
-            to_everyone: grantee == "*",
-            kind: kind.into(),
-        };
-        self.change(user, Change::Grant(change))
-    }
-
     pub(crate) fn share(&mut self, user: &str, path: &str, grantee: &str, rights: Rights) -> String {
         self.change_grant(user, path, grantee, GrantKind::Entry, rights)
     }

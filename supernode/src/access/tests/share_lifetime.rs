@@ -166,14 +166,7 @@ fn link_ends_permanently_when_its_creator_loses_the_right() {
         ("narrower grant", |it| ok(it.grant("ada", "/ada/a", "@team", Rights::READ)), &[FILE]),
         ("leave", |it| ok(it.set_member("team", "bob", false)), &[]),
         ("delete the group", |it| ok(it.change("root", Change::DeleteGroup("team".into()))), &[]),
-        (
-            "disable",
-            |it| {
-                let (caller, user_id) = (Some(it.caller("root")), it.user("bob").id.get());
-                ok(it.code(Command::SetUserEnabled(log::SetUserEnabled { caller, user_id, enabled: false })));
-            },
-            &[],
-        ),
+        ("disable", |it| ok(it.set_enabled("root", "bob", false)), &[]),
     ];
     for (name, change, left) in cases {
         let mut group = TestGroup::new();
@@ -194,8 +187,7 @@ fn links_of_a_former_owner_or_administrator_end() {
     let transfer = log::UpdateBucket { name: "ada".into(), owner: Some("bob".into()), ..Default::default() };
     ok(group.change("root", Change::UpdateBucket(transfer)));
     for (admin, left) in [(true, 1), (false, 0)] {
-        let (caller, user_id) = (Some(group.caller("root")), group.user("ada").id.get());
-        ok(group.code(Command::SetRole(log::SetRole { caller, user_id, admin })));
+        ok(group.set_role("root", "ada", admin));
         if admin {
             ok(create(&mut group, "ada", link(4, "/bob")));
         }

@@ -14,7 +14,6 @@ use proto::tier::v1 as tier;
 use proto::tier::v1::change::Change as TierChange;
 use proto::tier::v1::{AddTier, SetPolicy};
 
-use crate::core::fingerprint;
 use crate::machine::fixture::{TestGroup, only};
 use crate::model::buckets::{config, settings};
 
@@ -136,15 +135,7 @@ fn retry_gets_the_first_reply_and_changes_nothing() {
     let mut group = group();
     let send = |group: &mut TestGroup, wall_millis| {
         let request = log::ConfigureBucket { wall_millis, ..command(group, "root", "new", everything(), true) };
-        let body = Command::ConfigureBucket(request);
-        let dedupe = log::Dedupe {
-            user_id: group.caller("root").user_id,
-            key: vec![5; 16].into(),
-            key_born_millis: group.now,
-            command_digest: fingerprint::of_request(&body),
-            ..log::Dedupe::default()
-        };
-        group.apply(log::Command { dedupe: Some(dedupe), body: Some(body), ..log::Command::default() }).refusal
+        group.apply(group.keyed("root", [5; 16], Command::ConfigureBucket(request))).refusal
     };
     assert_eq!(send(&mut group, 1), None);
     assert_eq!(set(&mut group, "root", "new", only!(copies: 1_u32)), "ok");

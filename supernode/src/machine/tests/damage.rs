@@ -97,21 +97,7 @@ fn populated_group() -> TestGroup {
     bench.expire(10);
     let rotate = log::RotateSigningKey { seed: vec![7; 32].into(), replaces: None };
     bench.run(Command::RotateSigningKey(rotate)).unwrap();
-    let making = bench.directory_command("ada", "/ada/e");
-    bench.apply(log::Command {
-        source: None,
-        dedupe: Some(log::Dedupe {
-            user_id: bench.user("ada").id.get(),
-            key: vec![9; 16].into(),
-            key_born_millis: bench.now,
-            command_digest: vec![1; 32].into(),
-            ..log::Dedupe::default()
-        }),
-        body: Some(Command::MakeDirectory(making)),
-        entries_per_user_max: None,
-        buckets_per_user_max: None,
-        proposed_nanos: None,
-    });
+    bench.apply(bench.keyed("ada", [9; 16], Command::MakeDirectory(bench.directory_command("ada", "/ada/e"))));
     let bob = bench.caller("bob");
     let logout =
         log::Logout { caller: Some(bob), user_id: bob.user_id, login_id: Some(bob.login_id), expires_millis: 1 };

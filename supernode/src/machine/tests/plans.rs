@@ -9,7 +9,6 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use rusqlite::Connection;
 
-use crate::core::fingerprint;
 use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup, WINDOW_MILLIS, user_command};
 use crate::model::access::user;
 use crate::model::backups::recovery;
@@ -150,21 +149,7 @@ fn populated_group(size: u64) -> TestGroup {
 }
 
 fn keyed_directory(bench: &TestGroup, path: &str, key: u64) -> log::Command {
-    let body = Command::MakeDirectory(bench.directory_command("ada", path));
-    log::Command {
-        source: None,
-        dedupe: Some(log::Dedupe {
-            user_id: bench.caller("ada").user_id,
-            key: u128::from(key).to_be_bytes().to_vec().into(),
-            key_born_millis: bench.now,
-            command_digest: fingerprint::of_request(&body),
-            ..log::Dedupe::default()
-        }),
-        body: Some(body),
-        entries_per_user_max: None,
-        buckets_per_user_max: None,
-        proposed_nanos: None,
-    }
+    bench.keyed("ada", u128::from(key).to_be_bytes(), Command::MakeDirectory(bench.directory_command("ada", path)))
 }
 
 /// The cost of each command, in an order in which every command has something to do.

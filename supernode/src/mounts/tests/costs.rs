@@ -97,17 +97,10 @@ impl Meter {
             change.time_nanos += self.group.now as i64;
         }
         let body = Command::ChangeFiles(command);
-        let command_digest = fingerprint::of_request(&body);
-        let user_id = self.group.caller("ada").user_id;
-        let dedupe = log::Dedupe {
-            user_id,
-            key: command_digest.slice(..16),
-            key_born_millis: self.group.now,
-            command_digest,
-            ..log::Dedupe::default()
-        };
+        let key = *fingerprint::of_request(&body).first_chunk().unwrap();
+        let command = self.group.keyed("ada", key, body);
         self.measure(|group| {
-            let reply = group.apply(log::Command { body: Some(body), dedupe: Some(dedupe), ..Default::default() });
+            let reply = group.apply(command);
             let Some(Reply::FilesChanged(changed)) = &reply.body else { panic!("{reply:?}") };
             assert!(changed.outcomes.iter().all(|outcome| outcome.refusal.is_none()), "{changed:?}");
         })

@@ -123,10 +123,8 @@ fn local_administrator_remains_and_a_disabled_user_stays_disabled() {
     let promoted = log::SsoLogin { admin: Some(true), ..login(&mut bench, "1", "eve", &[]) };
     run(&mut bench, promoted);
     let (root, eve) = (bench.caller("root"), bench.caller("eve"));
-    let disable = |caller, user_id| Command::SetUserEnabled(log::SetUserEnabled { caller, user_id, enabled: false });
-    let demote = log::SetRole { caller: Some(eve), user_id: root.user_id, admin: false };
-    assert_eq!(bench.code(disable(Some(eve), root.user_id)), "E_LAST_ADMIN");
-    assert_eq!(bench.code(Command::SetRole(demote)), "E_LAST_ADMIN");
+    assert_eq!(bench.set_enabled("eve", "root", false), "E_LAST_ADMIN");
+    assert_eq!(bench.set_role("eve", "root", false), "E_LAST_ADMIN");
     assert_eq!(bench.change("eve", Change::RemoveUser("root".to_owned())), "E_LAST_ADMIN");
     let password = log::SetPassword { caller: Some(root), user_id: eve.user_id, password_hash: "hash".to_owned() };
     assert_eq!(bench.code(Command::SetPassword(password)), "E_PASSWORD");
@@ -134,7 +132,7 @@ fn local_administrator_remains_and_a_disabled_user_stays_disabled() {
     let demoted = log::SsoLogin { admin: Some(false), ..login(&mut bench, "1", "eve", &[]) };
     run(&mut bench, demoted);
     assert!(!bench.user("eve").admin && bench.user("eve").token_generation > eve.token_generation);
-    assert_eq!(bench.code(disable(Some(root), eve.user_id)), "ok");
+    assert_eq!(bench.set_enabled("root", "eve", false), "ok");
     assert_eq!(log_in(&mut bench, "1", "eve"), "E_SSO");
 }
 

@@ -73,10 +73,7 @@ const REVOCATIONS: [fn(&mut TestGroup, log::Caller) -> String; 8] = [
     |it, _| it.set_member("team", "bob", false),
     |it, _| it.change("root", AccessChange::DeleteGroup("team".into())),
     |it, bob| it.change("bob", AccessChange::RevokeKey(bob.login_id)),
-    |it, bob| {
-        let caller = Some(it.caller("root"));
-        it.code(Command::SetUserEnabled(log::SetUserEnabled { caller, user_id: bob.user_id, enabled: false }))
-    },
+    |it, _| it.set_enabled("root", "bob", false),
     |it, bob| {
         let caller = Some(it.caller("root"));
         it.code(Command::Logout(log::Logout { caller, user_id: bob.user_id, login_id: None, expires_millis: 1 }))

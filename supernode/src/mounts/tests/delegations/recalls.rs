@@ -128,14 +128,7 @@ fn recall_neither_splits_a_batch_nor_is_stored_under_its_key() {
     let mut group = delegated(Read);
     let create = |path, number| put(Target { if_absent: true, ..group.target(path, number) }, b"data");
     let batch = group.files_command(SHARED, vec![create("/ada/a", CHOSEN), create("/ada/up/d/b", CHOSEN + 1)]);
-    let dedupe = log::Dedupe {
-        user_id: group.caller("ada").user_id,
-        key: vec![9; 16].into(),
-        key_born_millis: group.now,
-        command_digest: vec![1; 32].into(),
-        ..log::Dedupe::default()
-    };
-    let command = log::Command { dedupe: Some(dedupe), body: Some(Command::ChangeFiles(batch)), ..Default::default() };
+    let command = group.keyed("ada", [9; 16], Command::ChangeFiles(batch));
     assert_eq!(group.apply(command.clone()).refusal.unwrap().code, "E_BUSY");
     assert_eq!(group.node("/ada/a"), None);
     group.obey_recalls(DELEGATE);
