@@ -105,10 +105,8 @@ fn retired_cluster_leaves_no_pending_work() {
     assert_eq!(bench.count("uploads WHERE recorded = 0"), 0, "a retired cluster's outcomes count as recorded");
     // A retired cluster is fenced and gets no files, and its versions can be deleted without leaving any rows behind.
     assert_eq!(bench.register("alpha", ALPHA).unwrap_err().code(), "E_CLUSTER_RETIRED");
-    let publishing = bench.publish_command(left, 1);
-    assert_eq!(bench.code(Command::Publish(publishing)), "E_CLUSTER_RETIRED");
-    let opening = bench.open_command("ada", "/ada/new");
-    assert_eq!(bench.open_with(opening).unwrap_err().code(), "E_NO_CLUSTER");
+    assert_eq!(bench.code(Command::Publish(bench.publish_command(left, 1))), "E_CLUSTER_RETIRED");
+    assert_eq!(bench.try_open("ada", "/ada/new"), "E_NO_CLUSTER");
     bench.delete_keeping("/ada/1", 0);
     bench.expire(10);
     assert_eq!(bench.count("outbox"), 0);

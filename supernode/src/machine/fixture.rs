@@ -1,5 +1,7 @@
 //! A single-member names group without a log, for tests. Applies commands in sequence to in-memory tables.
 
+use std::cell::Cell;
+
 use common::ids::{UploadId, UserId, VersionId};
 use common::lifecycle::Session;
 use common::time::ClusterTime;
@@ -50,7 +52,7 @@ pub(crate) use only;
 pub(crate) struct TestGroup {
     pub(crate) tables: Connection,
     pub(crate) now: u64,
-    keys: u64,
+    keys: Cell<u64>,
 }
 
 impl TestGroup {
@@ -62,7 +64,7 @@ impl TestGroup {
     pub(crate) fn at_level(level: FeatureLevel) -> Self {
         let tables = consensus::open_in_memory().unwrap();
         migrations::create_at(&tables, level).unwrap();
-        let mut bench = Self { tables, now: 1_000, keys: 0 };
+        let mut bench = Self { tables, now: 1_000, keys: Cell::new(0) };
         bench.run(Command::CreateUser(user_command("root", true, true, None))).unwrap();
         let root = bench.caller("root");
         for name in ["ada", "bob"] {
@@ -82,6 +84,11 @@ impl TestGroup {
 
     pub(crate) fn context(&self) -> ApplyContext<'_> {
         ApplyContext::new(&self.tables, self.time(), u64::MAX)
+    }
+
+    fn next_key(&self) -> u64 {
+        self.keys.set(self.keys.get() + 1);
+        self.keys.get()
     }
 
     pub(crate) fn apply(&mut self, command: log::Command) -> log::Reply {
@@ -193,8 +200,7 @@ impl TestGroup {
 
     /// Creates a key that lasts [`WINDOW_MILLIS`]. Returns a name that stands for the key, or the code of the refusal.
     pub(crate) fn create_key(&mut self, user: &str, path: &str, rights: Rights) -> Result<String, String> {
-        self.keys += 1;
-        let key_id = AccessKeyId::from_random(self.keys).login();
+        let key_id = AccessKeyId::from_random(self.next_key()).login();
         let key = log::CreateKey {
             user: String::new(),
             path: path.to_owned(),
@@ -233,8 +239,7 @@ impl TestGroup {
 
     /// Stores a file inline. Returns `ok`, or the code of the refusal.
     pub(crate) fn try_put(&mut self, user: &str, path: &str, size: usize) -> String {
-        let command = self.put_command(user, path, &vec![1; size]);
-        self.code(Command::PutFile(command))
+        self.code(Command::PutFile(self.put_command(user, path, &vec![1; size])))
     }
 
     pub(crate) fn register(&mut self, name: &str, id: [u8; 16]) -> Result<Reply, Refusal> {
@@ -257,11 +262,10 @@ impl TestGroup {
         })
     }
 
-    pub(crate) fn open_command(&mut self, user: &str, path: &str) -> log::OpenUpload {
-        self.keys += 1;
+    pub(crate) fn open_command(&self, user: &str, path: &str) -> log::OpenUpload {
         log::OpenUpload {
             caller: Some(self.caller(user)),
-            idempotency_key: u128::from(self.keys).to_be_bytes().to_vec().into(),
+            idempotency_key: u128::from(self.next_key()).to_be_bytes().to_vec().into(),
             key_born_millis: self.now,
             path: path.to_owned(),
             size_hint: Some(100),
@@ -284,8 +288,12 @@ impl TestGroup {
     }
 
     pub(crate) fn open(&mut self, user: &str, path: &str) -> UploadId {
-        let opening = self.open_command(user, path);
-        self.open_with(opening).unwrap()
+        self.open_with(self.open_command(user, path)).unwrap()
+    }
+
+    /// Opens an upload. Returns `ok`, or the code of the refusal.
+    pub(crate) fn try_open(&mut self, user: &str, path: &str) -> String {
+        self.code(Command::OpenUpload(self.open_command(user, path)))
     }
 
     pub(crate) fn publish_command(&self, id: UploadId, size: u64) -> log::Publish {
@@ -307,7 +315,7 @@ impl TestGroup {
     }
 
     /// The command that stores `content` inline at `path`.
-    pub(crate) fn put_command(&mut self, user: &str, path: &str, content: &[u8]) -> log::PutFile {
+    pub(crate) fn put_command(&self, user: &str, path: &str, content: &[u8]) -> log::PutFile {
         let upload = log::OpenUpload { cluster_id: Vec::new().into(), ..self.open_command(user, path) };
         log::PutFile {
             upload: Some(upload),
@@ -322,8 +330,7 @@ impl TestGroup {
 
     /// Stores a small file inline.
     pub(crate) fn put_small(&mut self, user: &str, path: &str, content: &[u8]) -> VersionId {
-        let command = self.put_command(user, path, content);
-        match self.run(Command::PutFile(command)).unwrap() {
+        match self.run(Command::PutFile(self.put_command(user, path, content))).unwrap() {
             Reply::Upload(upload) => UploadId::new(upload.upload_id).version(),
             other => panic!("{other:?}"),
         }
@@ -349,8 +356,7 @@ impl TestGroup {
 
     /// Returns `ok`, or the code of the refusal.
     pub(crate) fn publish(&mut self, id: UploadId, size: u64) -> String {
-        let command = self.publish_command(id, size);
-        self.run_publish(command)
+        self.run_publish(self.publish_command(id, size))
     }
 
     /// Returns `ok`, or the code of the refusal of the first item.

@@ -104,9 +104,8 @@ fn bucket_of_a_store_accepts_no_files_and_stays_hidden() {
         let own = format!("/{user}/file");
         group.put(user, &own);
         group.put(user, &own);
-        let opening = group.open_command(user, "/db/file");
         let codes = [
-            group.code(Command::OpenUpload(opening)),
+            group.try_open(user, "/db/file"),
             group.try_put(user, "/db/file", 1),
             group.make_directory(user, "/db/directory"),
             group.rename(user, &own, "/db/file", false),

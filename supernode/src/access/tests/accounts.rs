@@ -256,8 +256,7 @@ fn a_request_with_a_key_is_applied_once() {
     assert_eq!(bench.count("files"), 2);
     // Once the reply is deleted, its key is refused, and the command is not applied.
     bench.now += WINDOW_MILLIS + 60_001;
-    let forget = bench.forget_command(&[], 0, 10);
-    bench.run(forget).unwrap();
+    bench.run(bench.forget_command(&[], 0, 10)).unwrap();
     assert_eq!(bench.count("requests"), 0);
     assert_eq!(bench.apply(asked).refusal.unwrap().code, "E_KEY_EXPIRED");
     assert_eq!(bench.count("files"), 2);
@@ -341,8 +340,7 @@ fn the_replies_to_one_user_take_a_bounded_space() {
     command.dedupe.as_mut().unwrap().key_born_millis = begun;
     assert_eq!(bench.apply(command).refusal, None);
     bench.now += WINDOW_MILLIS + 60_001;
-    let forget = bench.forget_command(&[], 0, 1000);
-    bench.run(forget).unwrap();
+    bench.run(bench.forget_command(&[], 0, 1000)).unwrap();
     assert_eq!(bench.count("requests"), 0);
     bench.check_accounts();
 }
@@ -424,8 +422,7 @@ fn uploads_that_fail_are_bounded_and_forgotten_in_any_order() {
     bench.now += WINDOW_MILLIS + 60_001;
     assert_eq!(forgettable(&bench), ended);
     let ids: Vec<u64> = ended.iter().map(|id| id.get()).collect();
-    let forget = bench.forget_command(&ids, ended[1].get(), 0);
-    bench.run(forget).unwrap();
+    bench.run(bench.forget_command(&ids, ended[1].get(), 0)).unwrap();
     bench.check_accounts();
     assert!(open(&mut bench).is_ok());
     assert_eq!(bench.state(lasting), Session::Open);

@@ -71,19 +71,16 @@ struct OpenedUploads(Vec<(UploadId, Option<log::Opening>)>);
 fn apply_step(bench: &mut TestGroup, opened: &mut OpenedUploads, step: &Step) {
     match step {
         Step::Put(path, size) => {
-            let opening = bench.open_command("ada", path);
-            if let Ok(id) = bench.open_with(opening) {
+            if let Ok(id) = bench.open_with(bench.open_command("ada", path)) {
                 bench.publish(id, *size);
             }
         }
         Step::Open(path, true) => {
-            let upload = bench.open_command("ada", path);
-            let opening = bench.open_in_memory(upload);
+            let opening = bench.open_in_memory(bench.open_command("ada", path));
             opened.0.push((UploadId::new(opening.upload_id), Some(opening)));
         }
         Step::Open(path, false) => {
-            let opening = bench.open_command("ada", path);
-            if let Ok(id) = bench.open_with(opening) {
+            if let Ok(id) = bench.open_with(bench.open_command("ada", path)) {
                 opened.0.push((id, None));
             }
         }
@@ -135,8 +132,7 @@ fn apply_step(bench: &mut TestGroup, opened: &mut OpenedUploads, step: &Step) {
         Step::Record => acknowledge_all(bench),
         Step::Forget => {
             let all: Vec<u64> = (1..100).collect();
-            let command = bench.forget_command(&all, 0, 10);
-            bench.code(command);
+            bench.code(bench.forget_command(&all, 0, 10));
         }
     }
 }

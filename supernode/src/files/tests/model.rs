@@ -139,8 +139,7 @@ impl Model {
 fn apply_to_both(bench: &mut TestGroup, model: &mut Model, operation: &Operation) -> (bool, bool) {
     match operation {
         Operation::Put(path) => {
-            let opening = bench.open_command("ada", path);
-            let done = bench.open_with(opening).map(|id| (id, bench.publish(id, 10)));
+            let done = bench.open_with(bench.open_command("ada", path)).map(|id| (id, bench.publish(id, 10)));
             let version = done.as_ref().map_or(0, |(id, _)| id.get());
             (done.is_ok_and(|(_, code)| code == "ok"), model.put(path, version))
         }

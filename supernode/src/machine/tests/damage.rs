@@ -102,8 +102,7 @@ fn populated_group() -> TestGroup {
     let logout =
         log::Logout { caller: Some(bob), user_id: bob.user_id, login_id: Some(bob.login_id), expires_millis: 1 };
     bench.run(Command::Logout(logout)).unwrap();
-    let upload = bench.open_command("ada", "/ada/lost");
-    bench.open_in_memory(upload);
+    bench.open_in_memory(bench.open_command("ada", "/ada/lost"));
     bench.run(Command::CloseUploads(log::CloseUploads {})).unwrap();
     crate::snapshots::tests::tables::fill(&mut bench);
     fill_object_tables(&mut bench);

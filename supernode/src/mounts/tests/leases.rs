@@ -88,8 +88,7 @@ fn lease_covers_only_its_tree_and_names_its_holder_to_authorized_callers() {
     let mut group = leased();
     assert_eq!(["/ada/up/d-1", "/ada/up/d0", "/ada/up/e/f"].map(|path| group.try_put("ada", path, 1)), ["ok"; 3]);
     assert_eq!(group.try_put("bob", "/ada/up/d/x", 1), "E_NOT_FOUND");
-    let opening = group.open_command("ada", "/ada/up/d/x");
-    let refusal = group.open_with(opening).unwrap_err();
+    let refusal = group.open_with(group.open_command("ada", "/ada/up/d/x")).unwrap_err();
     assert_eq!(refusal.message(), "/ada/up/d is leased by ada, whose mount 0000000000000002 is at desk:/mnt/x");
     assert!(refusal.hint_text().contains("dbfs lease break 0000000000000002"));
     assert_eq!(group.change("ada", log::change_access::Change::DeleteBucket("ada".into())), "E_LEASED");

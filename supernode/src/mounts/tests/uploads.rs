@@ -15,25 +15,19 @@ fn write((_, mount_id, exclusive): Writer<'_>, target: Option<Target>) -> Option
     })
 }
 
-pub(super) fn opening(
-    group: &mut TestGroup,
-    writer: Writer<'_>,
-    path: &str,
-    target: Option<Target>,
-) -> log::OpenUpload {
+pub(super) fn opening(group: &TestGroup, writer: Writer<'_>, path: &str, target: Option<Target>) -> log::OpenUpload {
     log::OpenUpload { write: write(writer, target), ..group.open_command(writer.0, path) }
 }
 
 pub(super) fn open(group: &mut TestGroup, writer: Writer<'_>, path: &str, target: Option<Target>) -> UploadId {
-    let opening = opening(group, writer, path, target);
-    group.open_with(opening).unwrap()
+    group.open_with(opening(group, writer, path, target)).unwrap()
 }
 
 #[test]
 fn version_is_published_and_audited_at_its_latest_target() {
     let mut group = TestGroup::new();
     group.put("ada", "/ada/stale");
-    let first = opening(&mut group, SHARED, "/ada/stale/f", None);
+    let first = opening(&group, SHARED, "/ada/stale/f", None);
     let id = group.open_with(first.clone()).unwrap();
     group.mkdir(SHARED, "/ada/d", CHOSEN);
     let (target, metadata) = (Some(group.target("/ada/d/f", CHOSEN + 1)), pairs(&[("a", "b")]));
@@ -63,20 +57,17 @@ fn unrecorded_and_inline_uploads_obey_the_target_and_the_lease() {
     let mut group = TestGroup::new();
     group.mount(HOLDER, Step::Begin, "/ada");
     let target = Some(group.target("/ada/a", CHOSEN));
-    let upload = opening(&mut group, HOLDER, "/ada/x", target.clone());
-    let unrecorded = group.open_in_memory(upload);
+    let unrecorded = group.open_in_memory(opening(&group, HOLDER, "/ada/x", target.clone()));
     assert_eq!(group.publish_opening(&unrecorded), "ok");
     let mut small = group.put_command("ada", "/ada/x", b"small");
     small.upload.as_mut().unwrap().write = write(HOLDER, Some(group.target("/ada/b", CHOSEN + 1)));
     assert_eq!(group.code(Command::PutFile(small)), "ok");
     assert_eq!(["/ada/a", "/ada/b", "/ada/x"].map(|path| group.node(path).is_some()), [true, true, false]);
-    let shared = opening(&mut group, SHARED, "/ada/x", None);
-    assert_eq!(group.code(Command::OpenUpload(shared)), "E_LEASED");
+    assert_eq!(group.code(Command::OpenUpload(opening(&group, SHARED, "/ada/x", None))), "E_LEASED");
     let late = open(&mut group, HOLDER, "/ada/a", target);
     group.change_mounts("root", Change::BreakLease(HOLDER.1));
     assert_eq!(group.publish(late, 100), "E_LEASE_LOST");
-    let later = opening(&mut group, HOLDER, "/ada/x", None);
-    assert_eq!(group.code(Command::OpenUpload(later)), "E_LEASE_LOST");
+    assert_eq!(group.code(Command::OpenUpload(opening(&group, HOLDER, "/ada/x", None))), "E_LEASE_LOST");
     group.check_accounts();
 }
 

@@ -170,8 +170,7 @@ fn apply(group: &mut TestGroup, taken: &mut Vec<(String, Observation)>, number: 
         ),
         Step::Copy(from, to) => change_key("", Action::CopyFile(CopyFile { from, from_version: None, to })),
         Step::Put(path) => {
-            let command = group.put_command("ada", &path, &content);
-            group.code(Command::PutFile(command));
+            group.code(Command::PutFile(group.put_command("ada", &path, &content)));
         }
         Step::PutKey(key) => drop(group.put_key("ada", &key, if key.ends_with('/') { &[] } else { &content })),
         Step::MakeDirectory(path) => drop(group.make_directory("ada", &path)),

@@ -64,8 +64,7 @@ fn strict_trash_is_never_purged() {
 
 /// Stores one byte. Returns whether the write was admitted.
 fn put_within(group: &mut TestGroup, path: &str, entries_max: u64) -> bool {
-    let command = group.put_command("ada", path, b"x");
-    group.code_within(entries_max, Command::PutFile(command)) == "ok"
+    group.code_within(entries_max, Command::PutFile(group.put_command("ada", path, b"x"))) == "ok"
 }
 
 #[test]

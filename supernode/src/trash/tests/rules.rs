@@ -34,8 +34,7 @@ fn purges(group: &TestGroup) -> Vec<String> {
 }
 
 fn refusal(group: &mut TestGroup, user: &str, path: &str, size: usize) -> String {
-    let command = group.put_command(user, path, &vec![1; size]);
-    group.run(Command::PutFile(command)).unwrap_err().to_string()
+    group.run(Command::PutFile(group.put_command(user, path, &vec![1; size]))).unwrap_err().to_string()
 }
 
 /// Uploads a part of 100 bytes.
@@ -117,8 +116,7 @@ fn trash_gives_way_to_the_limit_on_entries() {
     ["a", "b"].iter().for_each(|name| put_and_delete(&mut group, &format!("/ada/{name}"), 1));
     let entries_max = group.user("ada").entries;
     let put = |group: &mut TestGroup, path| {
-        let command = group.put_command("ada", path, b"x");
-        group.code_within(entries_max, Command::PutFile(command))
+        group.code_within(entries_max, Command::PutFile(group.put_command("ada", path, b"x")))
     };
     assert_eq!(put(&mut group, "/ada/file"), "ok");
     assert_eq!(trash(&group), ["/ada/b"]);

@@ -113,8 +113,7 @@ fn a_key_never_leads_to_two_versions() {
 #[test]
 fn recorded_session_reserves_quota_and_survives_a_leader_change() {
     let mut bench = TestGroup::new();
-    let upload = bench.open_command("root", "/ada/x");
-    let opening = bench.open_in_memory(upload);
+    let opening = bench.open_in_memory(bench.open_command("root", "/ada/x"));
     bench.run(record(&opening)).unwrap();
     assert_eq!((bench.user("ada").reserved_bytes, bench.user("root").uploads_open), (100, 1));
     bench.run(record(&opening)).unwrap();
@@ -127,19 +126,14 @@ fn recorded_session_reserves_quota_and_survives_a_leader_change() {
 #[test]
 fn abort_of_an_unrecorded_session_is_committed() {
     let mut bench = TestGroup::new();
-    let upload = bench.open_command("ada", "/ada/x");
-    let opening = bench.open_in_memory(upload);
-    let abort = |bench: &TestGroup, user: &str| {
-        Command::AbortUpload(log::AbortUpload {
-            caller: Some(bench.caller(user)),
-            upload_id: opening.upload_id,
-            opening: Some(opening.clone()),
-        })
+    let opening = bench.open_in_memory(bench.open_command("ada", "/ada/x"));
+    let abort = |bench: &mut TestGroup, user: &str| {
+        let caller = Some(bench.caller(user));
+        let command = log::AbortUpload { caller, upload_id: opening.upload_id, opening: Some(opening.clone()) };
+        bench.code(Command::AbortUpload(command))
     };
-    let command = abort(&bench, "bob");
-    assert_eq!(bench.code(command), "E_UPLOAD_NOT_FOUND");
-    let command = abort(&bench, "ada");
-    bench.run(command).unwrap();
+    assert_eq!(abort(&mut bench, "bob"), "E_UPLOAD_NOT_FOUND");
+    assert_eq!(abort(&mut bench, "ada"), "ok");
     assert_eq!(bench.state(id(&opening)), Session::Aborted);
     assert_eq!(bench.publish_opening(&opening), "E_UPLOAD_ABORTED");
     let number = session::by_id(&bench.tables, id(&opening)).unwrap().unwrap().cluster;
@@ -151,19 +145,16 @@ fn abort_of_an_unrecorded_session_is_committed() {
 #[test]
 fn only_closed_sessions_are_forgotten() {
     let mut bench = TestGroup::new();
-    let upload = bench.open_command("ada", "/ada/x");
-    let opening = bench.open_in_memory(upload);
+    let opening = bench.open_in_memory(bench.open_command("ada", "/ada/x"));
     bench.publish_opening(&opening);
     let mut recorded = bench.publish_command(id(&opening), 1);
     recorded.items.clear();
     recorded.outcomes_recorded = vec![opening.upload_id];
     bench.run(Command::Publish(recorded)).unwrap();
     bench.now += WINDOW_MILLIS + 60_001;
-    let command = forget(&bench, &opening, opening.upload_id - 1);
-    bench.run(command).unwrap();
+    bench.run(forget(&bench, &opening, opening.upload_id - 1)).unwrap();
     assert_eq!(bench.count("uploads"), 1, "without its row, the next leader would mark the upload as lost");
-    let command = forget(&bench, &opening, opening.upload_id);
-    bench.run(command).unwrap();
+    bench.run(forget(&bench, &opening, opening.upload_id)).unwrap();
     assert_eq!(bench.count("uploads"), 0);
     change_leader(&mut bench);
     assert!(!is_lost(&bench, &opening));
@@ -174,14 +165,12 @@ fn only_closed_sessions_are_forgotten() {
 #[test]
 fn lost_numbers_are_eventually_forgotten() {
     let mut bench = TestGroup::new();
-    let upload = bench.open_command("ada", "/ada/x");
-    let gone = bench.open_in_memory(upload);
+    let gone = bench.open_in_memory(bench.open_command("ada", "/ada/x"));
     change_leader(&mut bench);
     let kept = u64::try_from(lost::KEPT.as_millis()).unwrap();
     for (later, rows) in [(kept, 1), (1, 0)] {
         bench.now += later;
-        let command = bench.forget_command(&[], 0, 0);
-        bench.run(command).unwrap();
+        bench.run(bench.forget_command(&[], 0, 0)).unwrap();
         assert_eq!(bench.count("uploads_lost"), rows);
     }
     assert_eq!(bench.publish(id(&gone), 100), "E_UPLOAD_FORGOTTEN", "a missing row implies no outcome");

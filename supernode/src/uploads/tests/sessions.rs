@@ -1,6 +1,6 @@
 //! Tests that each idempotency key has one upload session, and each session has one outcome.
 
-use common::ids::{UploadId, VersionId};
+use common::ids::UploadId;
 use common::lifecycle::Session;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -52,8 +52,7 @@ fn the_same_key_finds_the_same_session() {
 fn key_outside_its_time_window_cannot_open_a_new_upload() {
     let mut bench = TestGroup::new();
     bench.now = 500_000;
-    let refuse = bench.forget_command(&[], 0, 0);
-    bench.run(refuse).unwrap();
+    bench.run(bench.forget_command(&[], 0, 0)).unwrap();
     let mut old = bench.open_command("ada", "/ada/x");
     old.key_born_millis = bench.now - WINDOW_MILLIS - 1;
     assert_eq!(bench.code(Command::OpenUpload(old)), "E_KEY_EXPIRED");
@@ -106,20 +105,14 @@ fn an_upload_has_one_outcome() {
 fn conditions_are_rechecked_when_publish_is_applied() {
     let mut bench = TestGroup::new();
     let first = bench.put("ada", "/ada/x");
-    let with = |bench: &mut TestGroup, version: VersionId| {
-        let mut opening = bench.open_command("ada", "/ada/x");
-        opening.condition = Some(log::Condition { if_version: Some(version.get()), ..log::Condition::default() });
-        opening
-    };
-    let opening = with(&mut bench, first);
-    let one = bench.open_with(opening).unwrap();
-    let opening = with(&mut bench, first);
-    let two = bench.open_with(opening).unwrap();
+    let condition = Some(log::Condition { if_version: Some(first.get()), ..log::Condition::default() });
+    let opening = |bench: &TestGroup| log::OpenUpload { condition, ..bench.open_command("ada", "/ada/x") };
+    let one = bench.open_with(opening(&bench)).unwrap();
+    let two = bench.open_with(opening(&bench)).unwrap();
     assert_eq!(bench.publish(two, 100), "ok");
     assert_eq!(bench.publish(one, 100), "E_VERSION");
     // A condition that already fails is reported before any data is sent.
-    let opening = with(&mut bench, first);
-    assert_eq!(bench.code(Command::OpenUpload(opening)), "E_VERSION");
+    assert_eq!(bench.code(Command::OpenUpload(opening(&bench))), "E_VERSION");
     let mut impossible = bench.open_command("ada", "/ada/x");
     impossible.condition = Some(log::Condition { if_absent: true, if_present: true, ..log::Condition::default() });
     assert_eq!(bench.code(Command::OpenUpload(impossible)), "E_CONDITION");
@@ -156,8 +149,7 @@ fn upload_creates_parents_and_refuses_file_directory_conflicts() {
         ("/bob/x", "E_NOT_FOUND"),
         ("ada/x", "E_PATH"),
     ] {
-        let opening = bench.open_command("ada", path);
-        assert_eq!(bench.code(Command::OpenUpload(opening)), code, "{path}");
+        assert_eq!(bench.try_open("ada", path), code, "{path}");
     }
     // Conflicts that arise after the upload is opened are detected when it is published.
     let id = bench.open("ada", "/ada/d");
@@ -176,13 +168,11 @@ fn the_quota_counts_reservations_and_the_trash() {
     bench.tables.execute("UPDATE users SET quota_bytes = 250 WHERE name = 'ada'", []).unwrap();
     let first = bench.open("ada", "/ada/a");
     let second = bench.open("ada", "/ada/b");
-    let third = bench.open_command("ada", "/ada/c");
-    assert_eq!(bench.code(Command::OpenUpload(third)), "E_QUOTA");
+    assert_eq!(bench.try_open("ada", "/ada/c"), "E_QUOTA");
     // An upload may exceed its expected size if there is room, but may not use space reserved by another upload.
     assert_eq!(bench.publish(first, 151), "E_QUOTA");
     assert_eq!(bench.publish(second, 250), "ok");
-    let fourth = bench.open_command("ada", "/ada/d");
-    assert_eq!(bench.code(Command::OpenUpload(fourth)), "E_QUOTA");
+    assert_eq!(bench.try_open("ada", "/ada/d"), "E_QUOTA");
     assert_eq!(bench.delete("ada", "/ada/b", false), "ok");
     assert_eq!(bench.user("ada").used_bytes, 250);
     bench.now += 10_000;
@@ -218,10 +208,7 @@ fn a_cluster_publishes_only_its_own_uploads() {
     let id = bench.open("ada", "/ada/x");
     let mut foreign = bench.publish_command(id, 100);
     foreign.cluster_id = vec![0xbe; 16].into();
-    let Ok(Reply::Outcomes(all)) = bench.run(Command::Publish(foreign)) else {
-        panic!("the whole Publish command was refused");
-    };
-    assert_eq!(all.outcomes[0].refused_code, "E_WRONG_CLUSTER");
+    assert_eq!(bench.run_publish(foreign), "E_WRONG_CLUSTER");
     assert_eq!(bench.state(id), Session::Open);
     let mut foreign = bench.publish_command(id, 100);
     foreign.cluster_id = vec![0xcc; 16].into();
@@ -272,11 +259,9 @@ fn undecidable_uploads_do_not_block_the_rest_of_a_batch() {
     // The outcome was recorded, the row deleted, and the version released.
     let gone = bench.open("ada", "/ada/gone");
     bench.publish(gone, 1);
-    let command = acknowledge_command(&bench, gone);
-    bench.run(command).unwrap();
+    bench.run(acknowledge_command(&bench, gone)).unwrap();
     bench.now += WINDOW_MILLIS + 60_001;
-    let command = forget(&bench, gone);
-    bench.run(command).unwrap();
+    bench.run(forget(&bench, gone)).unwrap();
     bench.delete("ada", "/ada/gone", false);
     bench.now += KEEP_MILLIS;
     assert_eq!(bench.expire(10).0, 1);
@@ -321,13 +306,11 @@ fn outcomes_are_kept_until_recorded_and_past_the_window() {
     let known = |bench: &TestGroup| session::by_id(&bench.tables, id).unwrap().is_some();
     let run_forget = |bench: &mut TestGroup, now: u64| {
         bench.now = now;
-        let command = forget(bench, id);
-        bench.run(command).unwrap();
+        bench.run(forget(bench, id)).unwrap();
     };
     run_forget(&mut bench, begun + WINDOW_MILLIS);
     assert!(known(&bench), "its key may still be used, and nobody has recorded the outcome");
-    let command = acknowledge_command(&bench, id);
-    bench.run(command).unwrap();
+    bench.run(acknowledge_command(&bench, id)).unwrap();
     run_forget(&mut bench, begun + WINDOW_MILLIS);
     assert!(known(&bench), "its key may still be used");
     run_forget(&mut bench, begun + WINDOW_MILLIS + 1);
@@ -337,8 +320,7 @@ fn outcomes_are_kept_until_recorded_and_past_the_window() {
     let silent = bench.open("ada", "/ada/y");
     bench.publish(silent, 100);
     bench.now += 2 * WINDOW_MILLIS;
-    let command = forget(&bench, silent);
-    bench.run(command).unwrap();
+    bench.run(forget(&bench, silent)).unwrap();
     assert!(session::by_id(&bench.tables, silent).unwrap().is_some(), "not recorded yet");
 }
 
@@ -358,8 +340,7 @@ fn aborted_uploads_are_sent_until_the_cluster_knows() {
     bench.abort("ada", id).unwrap();
     assert_eq!(bench.publish(id, 100), "E_UPLOAD_ABORTED");
     assert_eq!(unrecorded(&bench), [id]);
-    let command = acknowledge_command(&bench, id);
-    bench.run(command).unwrap();
+    bench.run(acknowledge_command(&bench, id)).unwrap();
     assert!(unrecorded(&bench).is_empty());
 }
 

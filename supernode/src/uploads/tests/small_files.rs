@@ -6,9 +6,8 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 
-use crate::machine::fixture::{KEEP_MILLIS, TestGroup, WINDOW_MILLIS};
+use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup, WINDOW_MILLIS};
 use crate::model::counter;
-use crate::model::uploads::session;
 use crate::model::versions::locate::ContentLocation;
 use crate::model::versions::{content, version};
 
@@ -64,8 +63,7 @@ fn a_repeated_command_stores_nothing_twice() {
     assert_eq!(bench.open_with(opening).unwrap_err().code(), "E_KEY_REUSED");
     // Once the window has passed, the key is forgotten and refused.
     bench.now += 2 * WINDOW_MILLIS;
-    let forget = bench.forget_command(&[1], 1, 10);
-    bench.run(forget).unwrap();
+    bench.run(bench.forget_command(&[1], 1, 10)).unwrap();
     assert_eq!(bench.count("uploads"), 0);
     assert_eq!(put(&mut bench, &command), "E_KEY_EXPIRED");
     bench.check_accounts();
@@ -75,14 +73,11 @@ fn a_repeated_command_stores_nothing_twice() {
 fn an_aborted_key_stores_nothing_later() {
     let mut bench = TestGroup::new();
     let late = bench.put_command("ada", "/ada/f", b"late");
-    let opened = bench.open_with(log::OpenUpload {
-        cluster_id: crate::machine::fixture::ALPHA.to_vec().into(),
-        ..late.upload.clone().unwrap()
-    });
-    let opened = opened.unwrap();
+    let opening = log::OpenUpload { cluster_id: ALPHA.to_vec().into(), ..late.upload.clone().unwrap() };
+    let opened = bench.open_with(opening).unwrap();
     bench.abort("ada", opened).unwrap();
     assert_eq!(put(&mut bench, &late), "ok", "the reply reports the outcome of the key's session");
-    assert_eq!(session::by_id(&bench.tables, opened).unwrap().unwrap().state, Session::Aborted);
+    assert_eq!(bench.state(opened), Session::Aborted);
     assert_eq!((bench.count("versions"), bench.count("contents")), (0, 0));
 }
 
@@ -94,17 +89,13 @@ fn inline_upload_checks_condition_permission_and_quota() {
     let mut absent = bench.put_command("ada", "/ada/f", b"x");
     absent.upload.as_mut().unwrap().condition = Some(log::Condition { if_absent: true, ..log::Condition::default() });
     assert_eq!(put(&mut bench, &absent), "E_EXISTS");
-    let foreign = bench.put_command("bob", "/ada/g", b"x");
-    assert_eq!(put(&mut bench, &foreign), "E_NOT_FOUND");
-    let below = bench.put_command("ada", "/ada/f/g", b"x");
-    assert_eq!(put(&mut bench, &below), "E_NOT_A_DIRECTORY");
+    assert_eq!(bench.try_put("bob", "/ada/g", 1), "E_NOT_FOUND");
+    assert_eq!(bench.try_put("ada", "/ada/f/g", 1), "E_NOT_A_DIRECTORY");
     let ada = bench.caller("ada");
     let quota = log::SetQuota { caller: Some(root), user_id: ada.user_id, quota_bytes: Some(6) };
     bench.run(Command::SetQuota(quota)).unwrap();
-    let large = bench.put_command("ada", "/ada/g", b"xxx");
-    assert_eq!(put(&mut bench, &large), "E_QUOTA");
-    let fits = bench.put_command("ada", "/ada/g", b"xx");
-    assert_eq!(put(&mut bench, &fits), "ok");
+    assert_eq!(bench.try_put("ada", "/ada/g", 3), "E_QUOTA");
+    assert_eq!(bench.try_put("ada", "/ada/g", 2), "ok");
     bench.check_accounts();
 }
 

@@ -145,7 +145,7 @@ fn holder_recalls_its_own_delegation_only_by_moving_the_directory() {
     assert_eq!(group.make_directory("ada", "/ada/other"), "ok");
     assert!(group.delegate(SHARED, "/ada/other", WriteBack).is_some());
     let target = group.target("/ada/up/d/large", CHOSEN);
-    let upload = opening(&mut group, DELEGATE, "/ada/up/d/large", Some(target));
+    let upload = opening(&group, DELEGATE, "/ada/up/d/large", Some(target));
     let id = group.open_with(upload.clone()).unwrap();
     assert_eq!((group.open_with(upload), group.publish(id, 100).as_str()), (Ok(id), "ok"));
     for (path, number) in [("/ada/up/d/a", CHOSEN + 1), ("/ada/up/d/b", CHOSEN + 2), ("/ada/up/d/c", CHOSEN + 3)] {
