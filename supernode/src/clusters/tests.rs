@@ -87,15 +87,10 @@ fn retired_cluster_leaves_no_pending_work() {
     let refused = bench.open("ada", "/ada/directory");
     assert_eq!(bench.make_directory("ada", "/ada/directory"), "ok");
     assert_eq!(bench.publish(refused, 1), "E_IS_A_DIRECTORY");
-    let retire = |bench: &TestGroup, user: &str, name: &str| {
-        Command::RetireCluster(log::RetireCluster { caller: Some(bench.caller(user)), name: name.to_owned() })
-    };
-    let (not_hers, none, command) =
-        (retire(&bench, "ada", "alpha"), retire(&bench, "root", "beta"), retire(&bench, "root", "alpha"));
-    assert_eq!(bench.code(not_hers), "E_DENIED");
-    assert_eq!(bench.code(none), "E_CLUSTER_NOT_FOUND");
-    assert_eq!(bench.code(command.clone()), "ok");
-    assert_eq!(bench.code(command), "ok");
+    assert_eq!(bench.retire("ada", "alpha"), "E_DENIED");
+    assert_eq!(bench.retire("root", "beta"), "E_CLUSTER_NOT_FOUND");
+    assert_eq!(bench.retire("root", "alpha"), "ok");
+    assert_eq!(bench.retire("root", "alpha"), "ok");
     // Each command settles one row. There are eight rows: one release, five published uploads, one refused upload and
     // one aborted upload.
     for more in [true, true, true, true, true, true, true, true, false] {
@@ -123,15 +118,10 @@ fn key_omitted_from_a_report_stays_valid_for_ten_minutes() {
     };
     let mut report = |now: u64, members: Vec<log::Member>| {
         bench.now = now;
-        bench
-            .run(Command::RegisterCluster(log::RegisterCluster {
-                cluster_id: ALPHA.to_vec().into(),
-                name: "alpha".to_owned(),
-                generation: 1,
-                site: now.to_string(),
-                members,
-            }))
-            .unwrap();
+        let cluster_id = ALPHA.to_vec().into();
+        let command =
+            log::RegisterCluster { cluster_id, name: "alpha".into(), generation: 1, site: now.to_string(), members };
+        bench.run(Command::RegisterCluster(command)).unwrap();
         let alpha = cluster::by_id(&bench.tables, ClusterId::new(ALPHA)).unwrap().unwrap();
         let keys = alpha.members.0.keys.iter();
         keys.map(|key| (key.public_key[0], key.valid_until_millis)).collect::<Vec<_>>()

@@ -7,16 +7,13 @@ use common::ids::{UploadId, VersionId};
 use proto::buckets::v1::BucketConfig;
 use proto::erasure::v1::{ClusterReport, Code, Policy};
 use proto::names::v1::{ClusterStatus, NodeState, NodeStatus};
-use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
-use proto::names_log::v1::command::Body as Command;
-use proto::names_log::v1::reply::Body as Reply;
 use raft_server::cluster_levels;
 
 use super::admission;
 use super::policies::Policies;
 use crate::context::memory::cluster_reports::ReportView;
-use crate::machine::fixture::{ALPHA, TestGroup};
+use crate::machine::fixture::TestGroup;
 use crate::model::buckets::settings;
 use crate::model::buckets::tolerance::ToleranceSearch;
 use crate::model::clusters::cluster;
@@ -116,9 +113,7 @@ fn every_kind_of_stored_version_gets_the_policy_of_its_bucket() {
     let part = VersionId::new(group.put_part(multipart, 1, 9));
 
     group.put_small("ada", "/ada/inline", b"x");
-    let command = log::BeginMoves { cluster_id: ALPHA.to_vec().into(), kept_bytes_max: 0, lease_millis: 500 };
-    let Ok(Reply::Moves(begun)) = group.run(Command::BeginMoves(command)) else { panic!("refused") };
-    let moved = begun.moves[0].upload_id;
+    let moved = group.begin_moves(0, 500)[0].upload_id;
     let mut publish = group.publish_command(UploadId::new(moved), 1);
     publish.items[0].digest = blake3::hash(b"x").as_bytes().to_vec().into();
     assert_eq!(group.run_publish(publish), "ok");

@@ -235,8 +235,7 @@ fn upgrade_and_retirement_begin_checks_that_an_earlier_round_cannot_end() {
     let rounds =
         |group: &TestGroup| Vec::from_iter(loss_check::running(&group.tables).unwrap().iter().map(|it| it.round));
     assert_eq!(rounds(&group), [0]);
-    let retire = log::RetireCluster { caller: Some(group.caller("root")), name: "alpha".to_owned() };
-    group.run(Command::RetireCluster(retire)).unwrap();
+    assert_eq!(group.retire("root", "alpha"), "ok");
     for (round, left) in [(0, vec![1]), (1, vec![])] {
         let check = Some(log::LossCheck { cluster_id: ALPHA.to_vec().into(), round: Some(round), position: 0 });
         group.run(Command::RecordLosses(log::RecordLosses { findings: Vec::new(), check })).unwrap();

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use common::ids::{UploadId, UserId, VersionId};
 use common::lifecycle::Session;
 use common::time::ClusterTime;
-use consensus::{FeatureLevel, level_of_tables};
+use consensus::{FeatureLevel, RebuildContext, Timeline, level_of_tables};
 use proto::access::v1::GrantKind;
 use proto::audit::v1::Record;
 use proto::buckets::v1::BucketConfig;
@@ -25,6 +25,7 @@ use crate::core::refusal::Refusal;
 use crate::model::access::user;
 use crate::model::apply_context::{ApplyContext, decode_refusal};
 use crate::model::audit::audit_log;
+use crate::model::backups::recovery;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::error::{ApplyError, split_refusal};
 use crate::model::names::entry::{self, Entry};
@@ -250,6 +251,23 @@ impl TestGroup {
             site: String::new(),
             members: Vec::new(),
         }))
+    }
+
+    pub(crate) fn retire(&mut self, user: &str, cluster: &str) -> String {
+        self.code(Command::RetireCluster(log::RetireCluster { caller: Some(self.caller(user)), name: cluster.into() }))
+    }
+
+    /// Begins the moves of inline files to the cluster `alpha`.
+    pub(crate) fn begin_moves(&mut self, kept_bytes_max: u64, lease_millis: u64) -> Vec<log::Move> {
+        let command = log::BeginMoves { cluster_id: ALPHA.to_vec().into(), kept_bytes_max, lease_millis };
+        let Ok(Reply::Moves(begun)) = self.run(Command::BeginMoves(command)) else { panic!("refused") };
+        begun.moves
+    }
+
+    /// Changes the tables as the restore of a backup does.
+    pub(crate) fn restore_backup(&self, timeline: u64) {
+        let at = RebuildContext { timeline: Timeline::new(timeline), now: self.time(), from_backup: true };
+        recovery::start_timeline(&self.tables, &at).unwrap();
     }
 
     /// Builds the `Forget` command for `uploads`, using the current time and a dedupe window of [`WINDOW_MILLIS`].

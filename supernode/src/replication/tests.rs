@@ -9,7 +9,6 @@ use common::random::Random;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_replication::Change;
 use proto::names_log::v1::command::Body as Command;
-use proto::names_log::v1::reply::Body as Reply;
 use proto::objects::v1::Write;
 use raft_server::row;
 
@@ -186,10 +185,7 @@ impl World {
             30..32 => drop(self.set_policy(1 + random.below(3) as u32, random.below(2) == 0)),
             32 => drop(self.change(Change::Drain(NAMES[at].into()))),
             33 => drop(self.change(Change::CancelDrain(NAMES[at].into()))),
-            34 if at == 2 && random.below(3) == 0 => {
-                let retire = log::RetireCluster { caller: Some(self.group.caller("root")), name: "gamma".into() };
-                self.group.run(Command::RetireCluster(retire)).unwrap();
-            }
+            34 if at == 2 && random.below(3) == 0 => assert_eq!(self.group.retire("root", "gamma"), "ok"),
             40 => self.report_dead(at),
             41..44 => self.verify((random.below(4) == 0).then_some(at)),
             _ => self.report(at, random.below(5) > 0, (0..10).map(|_| random.below(100)).collect()),
@@ -261,9 +257,8 @@ fn inline_file_of_a_sync_bucket_stays_inline_until_both_clusters_have_it() {
     let mut world = World::new(TestGroup::new(), 2);
     world.set_policy(2, true);
     let version = world.group.put_small("ada", "/ada/small", b"small");
-    let begin = log::BeginMoves { cluster_id: ALPHA.to_vec().into(), ..Default::default() };
-    let Ok(Reply::Moves(begun)) = world.group.run(Command::BeginMoves(begin)) else { panic!("refused") };
-    let mut moved = SealedUpload(0, world.group.publish_command(UploadId::new(begun.moves[0].upload_id), 5));
+    let moves = world.group.begin_moves(0, 0);
+    let mut moved = SealedUpload(0, world.group.publish_command(UploadId::new(moves[0].upload_id), 5));
     moved.1.items[0].digest = blake3::hash(b"small").as_bytes().to_vec().into();
     assert_eq!((world.publish(&moved).as_str(), world.group.count("contents")), ("E_REPLICATING", 1));
     world.settle(2);
@@ -321,8 +316,7 @@ fn retirement_aborts_a_held_upload_and_releases_its_copy() {
     world.publish(&upload);
     world.settle(2);
     assert_eq!(world.stored.len(), 1);
-    let retire = log::RetireCluster { caller: Some(world.group.caller("root")), name: "alpha".into() };
-    world.group.run(Command::RetireCluster(retire)).unwrap();
+    assert_eq!(world.group.retire("root", "alpha"), "ok");
     world.check();
     assert!(world.stored.is_empty());
 }
@@ -346,10 +340,7 @@ fn move_of_a_sync_bucket_is_not_retried_while_a_cluster_is_silent() {
     world.group.put_small("ada", "/ada/small", b"small");
     for (reports, moves) in [(true, 1), (false, 0), (true, 1)] {
         world.report(1, reports, Vec::new());
-        let begin = log::BeginMoves { cluster_id: ALPHA.to_vec().into(), ..Default::default() };
-        assert!(
-            matches!(world.group.run(Command::BeginMoves(begin)), Ok(Reply::Moves(begun)) if begun.moves.len() == moves)
-        );
+        assert_eq!(world.group.begin_moves(0, 0).len(), moves);
     }
 }
 
@@ -365,15 +356,14 @@ fn only_idle_moves_and_copies_of_deleted_files_are_stranded() {
     assert_eq!(copies.len(), 2);
     world.upload(1, "/ada/paused").unwrap();
     world.group.put_small("ada", "/ada/inline", b"content");
-    let command = log::BeginMoves { cluster_id: ALPHA.to_vec().into(), kept_bytes_max: 0, lease_millis: 500 };
-    let Ok(Reply::Moves(begun)) = world.group.run(Command::BeginMoves(command)) else { panic!("refused") };
+    let moves = world.group.begin_moves(0, 500);
     let by_cluster = |group: &TestGroup| [0, 1].map(|at| stranded(&group.tables, number(at), group.time()).unwrap());
     assert!(by_cluster(&world.group).iter().all(Vec::is_empty));
 
     assert_eq!(world.group.delete("ada", "/ada/deleted", false), "ok");
     world.group.now += KEEP_MILLIS + 30_000;
     world.group.expire(10);
-    let expected = [begun.moves[0].upload_id, copies[0].1.items[0].upload_id];
+    let expected = [moves[0].upload_id, copies[0].1.items[0].upload_id];
     assert_eq!(by_cluster(&world.group), expected.map(|id| vec![UploadId::new(id)]));
 }
 
@@ -382,13 +372,10 @@ fn only_idle_moves_and_copies_of_deleted_files_are_stranded() {
 fn upload_parts(world: &mut World, parts: u32) -> Vec<VersionId> {
     let multipart_id = Some(world.group.begin_multipart());
     let upload = |part_number| {
-        let seen = log::ClusterCondition {
-            cluster_id: IDS[1].to_vec().into(),
-            reports: true,
-            weight: 1 + (part_number - 1) % 3,
-            ..Default::default()
-        };
-        world.group.run(Command::PlanCopies(log::PlanCopies { conditions: vec![seen], ..Default::default() })).unwrap();
+        world.observe(
+            1,
+            log::ClusterCondition { reports: true, weight: 1 + (part_number - 1) % 3, ..Default::default() },
+        );
         let write = Some(Write { key: "big".into(), multipart_id, part_number, ..Write::default() });
         let opening = log::OpenUpload { write, ..world.group.open_command("ada", "/ada/big") };
         let id = world.group.open_with(opening).unwrap();

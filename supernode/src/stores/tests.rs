@@ -158,8 +158,7 @@ fn stores_of_a_retired_cluster_stay_until_dropped_and_leave_no_tombstones() {
     create(&mut group, store("old", 8));
     group.change("ada", Change::PurgeStore(log::PurgeStore { name: "old".into(), dropped_id: None }));
     assert_eq!(tombstones(&group), [8]);
-    let caller = Some(group.caller("root"));
-    group.run(Command::RetireCluster(log::RetireCluster { caller, name: "alpha".into() })).unwrap();
+    assert_eq!(group.retire("root", "alpha"), "ok");
     assert!(kv_store::by_name(&group.tables, "db").unwrap().unwrap().is_lost);
     assert_eq!(drop_store(&mut group, "ada", "db"), "ok");
     assert!(tombstones(&group).is_empty());

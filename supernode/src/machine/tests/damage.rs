@@ -87,9 +87,7 @@ fn populated_group() -> TestGroup {
     bench.change("root", log::change_access::Change::DropStore("old".into()));
     bench.put("ada", "/ada/d/y");
     bench.put_small("ada", "/ada/d/small", b"small");
-    bench
-        .run(Command::BeginMoves(log::BeginMoves { cluster_id: ALPHA.to_vec().into(), ..Default::default() }))
-        .unwrap();
+    bench.begin_moves(0, 0);
     bench.put("ada", "/ada/z");
     bench.delete("ada", "/ada/z", false);
     bench.put("ada", "/ada/gone");

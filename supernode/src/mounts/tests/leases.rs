@@ -7,7 +7,6 @@ use proto::rights::Rights;
 
 use super::*;
 use crate::access::tests::shares::link;
-use crate::model::backups::recovery;
 use crate::mounts::read::list;
 
 const OTHER: Writer<'_> = ("ada", 3, false);
@@ -121,14 +120,7 @@ fn broken_forgotten_or_restored_lease_cannot_write() {
         |it| assert_eq!(it.change_mounts("root", Change::BreakLease(HOLDER.1)), "ok"),
         |it| assert_eq!(it.change_mounts("ada", Change::BreakLease(HOLDER.1)), "ok"),
         |it| assert_eq!(it.change_mounts("root", Change::ForgetSilentMillis(0)), "ok"),
-        |it| {
-            let at = consensus::RebuildContext {
-                timeline: consensus::Timeline::new(1000),
-                now: it.time(),
-                from_backup: true,
-            };
-            recovery::start_timeline(&it.tables, &at).unwrap();
-        },
+        |it| it.restore_backup(1000),
     ];
     for end in endings {
         let mut group = leased();

@@ -1,6 +1,5 @@
 //! The undo window of dropped stores.
 
-use consensus::{RebuildContext, Timeline};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
@@ -9,7 +8,6 @@ use proto::rights::Rights;
 
 use crate::machine::fixture::{ALPHA, TestGroup};
 use crate::model::access::grant;
-use crate::model::backups::recovery;
 use crate::model::buckets::{dropped_store, kv_store};
 use crate::model::counter::LOCATIONS_IN_DOUBT;
 use crate::stores::tests::{create, drop_store, store, tombstones, with_store};
@@ -35,8 +33,7 @@ fn expires_after(group: &mut TestGroup, millis: u64) -> bool {
 }
 
 fn rebuild_supernodes(group: &mut TestGroup) {
-    let at = RebuildContext { timeline: Timeline::new(5000), now: group.time(), from_backup: true };
-    recovery::start_timeline(&group.tables, &at).unwrap();
+    group.restore_backup(5000);
 }
 
 fn rebuild_cluster(group: &mut TestGroup) {

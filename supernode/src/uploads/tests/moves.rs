@@ -4,7 +4,6 @@ use common::ids::{UploadId, VersionId};
 use common::lifecycle::Session;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
-use proto::names_log::v1::reply::Body as Reply;
 
 use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup};
 use crate::model::clusters::cluster;
@@ -14,10 +13,9 @@ use crate::model::versions::version;
 const LEASE_MILLIS: u64 = 500;
 
 fn begin(bench: &mut TestGroup, kept_bytes_max: u64) -> Vec<log::Move> {
-    let command = log::BeginMoves { cluster_id: ALPHA.to_vec().into(), kept_bytes_max, lease_millis: LEASE_MILLIS };
-    let Ok(Reply::Moves(begun)) = bench.run(Command::BeginMoves(command)) else { panic!("refused") };
+    let moves = bench.begin_moves(kept_bytes_max, LEASE_MILLIS);
     bench.check_accounts();
-    begun.moves
+    moves
 }
 
 fn versions(moves: &[log::Move]) -> Vec<VersionId> {

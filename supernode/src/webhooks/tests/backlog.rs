@@ -1,10 +1,8 @@
 //! The waiting events, while rules are edited, feeds are trimmed and the group is rebuilt.
 
-use consensus::{RebuildContext, Timeline};
 use proto::webhooks::v1::{Resume, WebhookStatus};
 
 use super::*;
-use crate::model::backups::recovery;
 use crate::model::webhooks::rules::PERIODS_MAX;
 use crate::model::webhooks::{subscription, webhook};
 use crate::webhooks::page::Page;
@@ -115,9 +113,7 @@ fn late_commit_does_not_bring_back_a_discarded_backlog() {
 #[test]
 fn rebuilt_group_keeps_the_backlog_but_sends_nothing_until_resume() {
     let mut group = group_with_backlog();
-    let now = group.time();
-    let at = RebuildContext { timeline: Timeline::new(5000), now, from_backup: true };
-    recovery::start_timeline(&group.tables, &at).unwrap();
+    group.restore_backup(5000);
     change(&mut group, "root", "hook", Action::Add(Add { replace: true, ..add() })).unwrap();
     assert!(shown(&group).paused && next_page(&group).is_none());
     resume(&mut group, false);

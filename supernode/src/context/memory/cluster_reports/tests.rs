@@ -71,12 +71,8 @@ fn forged_high_epoch_locks_out_the_leader_only_temporarily() {
 
 #[test]
 fn files_spread_between_two_heartbeats() {
-    let time = ManualTime::default();
-    let reports = ClusterReports::new(time.clock());
+    let reports = leader(&ManualTime::default(), &[1, 2]);
     let random = Random::seeded(4);
-    for number in [1, 2] {
-        reports.record_report(OURS, Epoch::new(1), FeatureLevel::FIRST, status(1), row(number)).unwrap();
-    }
     let mut counts = BTreeMap::new();
     for _ in 0..10 {
         let chosen = reports.assign(OURS, Some(200 << 20), None, POLICY, &random).unwrap();
@@ -133,14 +129,13 @@ fn a_cluster_with_full_disks_is_full_and_not_unavailable() {
 #[test]
 fn reports_expire_after_silence_or_an_epoch_change() {
     let time = ManualTime::default();
-    let reports = ClusterReports::new(time.clock());
+    let reports = leader(&time, &[1]);
     let random = Random::seeded(4);
-    reports.record_report(OURS, Epoch::new(1), FeatureLevel::FIRST, status(1), row(1)).unwrap();
     assert!(reports.all(POLICY)[&id(1)].refuses_because.is_none());
     time.advance(Duration::from_secs(6));
     assert!(reports.all(POLICY)[&id(1)].refuses_because.as_ref().unwrap().contains("no heartbeat"));
     assert!(reports.assign(OURS, Some(1), None, POLICY, &random).is_err());
-    reports.record_report(OURS, Epoch::new(1), FeatureLevel::FIRST, status(1), row(1)).unwrap();
+    report(&reports, 1, true);
     assert!(reports.assign(OURS, Some(1), None, POLICY, &random).is_ok());
     assert!(reports.assign(Epoch::new(9), Some(1), None, POLICY, &random).is_err());
     assert!(reports.all(POLICY).is_empty());

@@ -138,9 +138,7 @@ fn late_revocation_lowers_only_to_the_kind_that_was_decided() {
 #[test]
 fn rebuild_recalls_all_delegations_and_skips_the_ids_of_the_lost_history() {
     let mut group = delegated(Read);
-    let at =
-        consensus::RebuildContext { timeline: consensus::Timeline::new(1000), now: group.time(), from_backup: true };
-    crate::model::backups::recovery::start_timeline(&group.tables, &at).unwrap();
+    group.restore_backup(1000);
     assert_eq!(group.allowed(DELEGATE), [NONE]);
     assert_eq!(group.mount(DELEGATE, Step::Renew, "/ada"), "ok");
     assert_eq!(group.delegate(DELEGATE, ROOT, Read), Some(1001));
