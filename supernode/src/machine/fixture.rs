@@ -244,13 +244,7 @@ impl TestGroup {
     }
 
     pub(crate) fn register(&mut self, name: &str, id: [u8; 16]) -> Result<Reply, Refusal> {
-        self.run(Command::RegisterCluster(log::RegisterCluster {
-            cluster_id: id.to_vec().into(),
-            name: name.to_owned(),
-            generation: 1,
-            site: String::new(),
-            members: Vec::new(),
-        }))
+        self.run(register_command(name, id))
     }
 
     pub(crate) fn retire(&mut self, user: &str, cluster: &str) -> String {
@@ -524,6 +518,16 @@ pub(crate) fn user_command(name: &str, admin: bool, bootstrap: bool, caller: Opt
         wall_millis: 7,
         bootstrap,
     }
+}
+
+pub(crate) fn register_command(name: &str, id: [u8; 16]) -> Command {
+    let cluster_id = id.to_vec().into();
+    Command::RegisterCluster(log::RegisterCluster {
+        cluster_id,
+        name: name.into(),
+        generation: 1,
+        ..Default::default()
+    })
 }
 
 pub(crate) fn to_metadata(pairs: &[(&str, &str)]) -> Vec<log::Metadata> {

@@ -9,8 +9,7 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use rusqlite::Connection;
 
-use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup, WINDOW_MILLIS, user_command};
-use crate::model::access::user;
+use crate::machine::fixture::{ALPHA, TestGroup, WINDOW_MILLIS, register_command, user_command};
 use crate::model::backups::recovery;
 use crate::model::names::entry;
 use crate::model::search::index;
@@ -127,6 +126,10 @@ fn count_vm_steps(bench: &mut TestGroup, work: impl FnOnce(&mut TestGroup)) -> u
     count.load(Ordering::Relaxed)
 }
 
+fn cost(bench: &mut TestGroup, command: Command) -> u64 {
+    count_vm_steps(bench, |bench| drop(bench.run(command).unwrap()))
+}
+
 /// A names group with `size` rows of each kind.
 fn populated_group(size: u64) -> TestGroup {
     let mut bench = TestGroup::new();
@@ -163,89 +166,44 @@ fn costs(mut bench: TestGroup) -> Vec<(&'static str, u64)> {
     let unrecorded = bench.open_in_memory(lasting);
     let small = bench.put_command("ada", "/ada/small", &[7; 1000]);
     let trash_ids: Vec<u64> = (1..=5).collect();
-    let first_admin = user::by_name(&bench.tables, "user0").unwrap().unwrap();
-    let mut all = Vec::new();
-    let mut measure = |name, command: Command| {
-        let cost = count_vm_steps(&mut bench, |bench| {
-            bench.run(command).unwrap();
-        });
-        all.push((name, cost));
-    };
-    measure("publish", Command::Publish(published));
-    measure("bootstrap", Command::CreateUser(user_command("late", true, true, None)));
-    measure("create user", Command::CreateUser(user_command("later", false, false, Some(root))));
-    measure(
-        "disable",
-        Command::SetUserEnabled(log::SetUserEnabled {
-            caller: Some(root),
-            user_id: first_admin.id.get(),
-            enabled: false,
-        }),
-    );
-    measure(
-        "empty trash",
-        Command::EmptyTrash(log::EmptyTrash { parts: false, caller: Some(ada), path: "/ada".to_owned(), trash_ids }),
-    );
-    measure("expire trash", Command::ExpireTrash(log::ExpireTrash { limit: 3, purge: None, ..Default::default() }));
-    measure(
-        "restore",
-        Command::RestoreTrash(log::RestoreTrash { caller: Some(ada), trash_id: 10, ..log::RestoreTrash::default() }),
-    );
-    let delete = |path: &str| {
-        Command::Delete(log::Delete {
-            caller: Some(ada),
-            path: path.to_owned(),
-            recursive: true,
-            trash_keep_millis: KEEP_MILLIS,
-            ..log::Delete::default()
-        })
-    };
-    measure("delete", delete("/ada/one"));
-    measure("delete a tree", delete("/ada/many"));
-    measure(
-        "rename",
-        Command::Rename(log::Rename {
-            caller: Some(ada),
-            from: "/ada/dirs".to_owned(),
-            to: "/ada/moved".to_owned(),
-            ..log::Rename::default()
-        }),
-    );
-    measure("put a file", Command::PutFile(small));
+    let disable = log::SetUserEnabled { caller: Some(root), user_id: bench.user("user0").id.get(), enabled: false };
+    let empty = log::EmptyTrash { caller: Some(ada), path: "/ada".to_owned(), trash_ids, parts: false };
+    let delete = |path| Command::Delete(log::Delete { recursive: true, ..bench.delete_command("ada", path) });
+    let rename =
+        log::Rename { caller: Some(ada), from: "/ada/dirs".into(), to: "/ada/moved".into(), ..Default::default() };
     let moves = log::BeginMoves { cluster_id: ALPHA.to_vec().into(), kept_bytes_max: 0, lease_millis: 0 };
-    measure("begin moves", Command::BeginMoves(moves));
-    measure("open", Command::OpenUpload(opening));
-    measure("record", Command::RecordUploads(log::RecordUploads { openings: vec![unrecorded] }));
-    measure(
-        "abort",
-        Command::AbortUpload(log::AbortUpload { caller: Some(ada), upload_id: open[0].get(), opening: None }),
-    );
-    measure(
-        "abandoned",
-        Command::AbandonedUploads(log::AbandonedUploads {
-            cluster_id: ALPHA.to_vec().into(),
-            upload_ids: vec![open[1].get()],
-        }),
-    );
-    measure("close uploads", Command::CloseUploads(log::CloseUploads {}));
-    measure("reserve", Command::ReserveUploads(log::ReserveUploads { count: 10, closed_up_to: 0 }));
-    measure(
-        "expire sessions",
-        Command::ExpireSessions(log::ExpireSessions { idle_millis: 0, limit: 5, reserving_millis: Some(0) }),
-    );
-    measure(
-        "releases recorded",
-        Command::ReleasesRecorded(log::ReleasesRecorded { cluster_id: ALPHA.to_vec().into(), sequence: 2 }),
-    );
+    let abort = log::AbortUpload { caller: Some(ada), upload_id: open[0].get(), opening: None };
+    let abandoned = log::AbandonedUploads { cluster_id: ALPHA.to_vec().into(), upload_ids: vec![open[1].get()] };
+    let expiry = log::ExpireSessions { idle_millis: 0, limit: 5, reserving_millis: Some(0) };
+    let recorded = log::ReleasesRecorded { cluster_id: ALPHA.to_vec().into(), sequence: 2 };
+    let commands = [
+        ("publish", Command::Publish(published)),
+        ("bootstrap", Command::CreateUser(user_command("late", true, true, None))),
+        ("create user", Command::CreateUser(user_command("later", false, false, Some(root)))),
+        ("disable", Command::SetUserEnabled(disable)),
+        ("empty trash", Command::EmptyTrash(empty)),
+        ("expire trash", Command::ExpireTrash(log::ExpireTrash { limit: 3, ..Default::default() })),
+        ("restore", bench.restore_command("ada", 10, "", "")),
+        ("delete", delete("/ada/one")),
+        ("delete a tree", delete("/ada/many")),
+        ("rename", Command::Rename(rename)),
+        ("put a file", Command::PutFile(small)),
+        ("begin moves", Command::BeginMoves(moves)),
+        ("open", Command::OpenUpload(opening)),
+        ("record", Command::RecordUploads(log::RecordUploads { openings: vec![unrecorded] })),
+        ("abort", Command::AbortUpload(abort)),
+        ("abandoned", Command::AbandonedUploads(abandoned)),
+        ("close uploads", Command::CloseUploads(log::CloseUploads {})),
+        ("reserve", Command::ReserveUploads(log::ReserveUploads { count: 10, closed_up_to: 0 })),
+        ("expire sessions", Command::ExpireSessions(expiry)),
+        ("releases recorded", Command::ReleasesRecorded(recorded)),
+    ];
+    let mut all = Vec::from_iter(commands.map(|(name, command)| (name, cost(&mut bench, command))));
     bench.now += 3 * WINDOW_MILLIS;
     let forget = bench.forget_command(&[3, 6], 6, 5);
-    let cost = count_vm_steps(&mut bench, |bench| {
-        bench.run(forget).unwrap();
-    });
-    all.push(("forget", cost));
+    all.push(("forget", cost(&mut bench, forget)));
     let again = keyed_directory(&bench, "/ada/dirs2", u64::MAX);
-    let cost = count_vm_steps(&mut bench, |bench| assert!(bench.apply(again).refusal.is_none()));
-    all.push(("with a key", cost));
+    all.push(("with a key", count_vm_steps(&mut bench, |bench| assert!(bench.apply(again).refusal.is_none()))));
     all.push(("mount", count_vm_steps(&mut bench, crate::mounts::tests::fill_tables)));
     all.extend(costs_of_accounts_and_clusters(bench));
     all
@@ -253,37 +211,22 @@ fn costs(mut bench: TestGroup) -> Vec<(&'static str, u64)> {
 
 fn costs_of_accounts_and_clusters(mut bench: TestGroup) -> Vec<(&'static str, u64)> {
     let (ada, root) = (bench.caller("ada"), bench.caller("root"));
-    let register = |name: &str, id: [u8; 16]| {
-        Command::RegisterCluster(log::RegisterCluster {
-            cluster_id: id.to_vec().into(),
-            name: name.to_owned(),
-            generation: 1,
-            ..log::RegisterCluster::default()
-        })
-    };
     let logout = |login_id| {
         let expires_millis = u64::MAX >> 1;
         Command::Logout(log::Logout { caller: Some(root), user_id: ada.user_id, login_id, expires_millis })
     };
+    let password = log::SetPassword { caller: Some(root), user_id: ada.user_id, password_hash: "another".to_owned() };
     let commands = [
-        ("register", register("beta", [9; 16])),
-        ("report", register("alpha", ALPHA)),
+        ("register", register_command("beta", [9; 16])),
+        ("report", register_command("alpha", ALPHA)),
         ("rotate", Command::RotateSigningKey(log::RotateSigningKey { seed: vec![1; 32].into(), replaces: None })),
         ("log out", logout(Some(1))),
         ("log out everywhere", logout(None)),
-        (
-            "set password",
-            Command::SetPassword(log::SetPassword {
-                caller: Some(root),
-                user_id: ada.user_id,
-                password_hash: "another".to_owned(),
-            }),
-        ),
+        ("set password", Command::SetPassword(password)),
         ("retire", Command::RetireCluster(log::RetireCluster { caller: Some(root), name: "alpha".to_owned() })),
         ("settle", Command::SettleRetired(log::SettleRetired { limit: 3 })),
     ];
-    let cost = |(name, command)| (name, count_vm_steps(&mut bench, |bench| drop(bench.run(command).unwrap())));
-    commands.into_iter().map(cost).collect()
+    commands.map(|(name, command)| (name, cost(&mut bench, command))).into()
 }
 
 #[test]
