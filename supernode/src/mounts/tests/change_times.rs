@@ -61,10 +61,8 @@ fn delayed_change_has_its_own_time_only_for_its_mount() {
         (&["/ada/moved"], |it| it.move_to(SHARED, "/ada/new", "/ada/moved")),
         (&["/ada/moved/g", "/ada/link"], |it| it.link(SHARED, "/ada/moved/g", "/ada/link")),
         (&["/ada/link"], |it| {
-            it.act_in_place(
-                SHARED,
-                Action::Remove(wire::Remove { place: it.place("/ada/moved/g"), ..Default::default() }),
-            )
+            let remove = wire::Remove { place: it.place("/ada/moved/g"), ..Default::default() };
+            it.act_in_place(SHARED, Action::Remove(remove))
         }),
     ];
     for (paths, change) in changes {

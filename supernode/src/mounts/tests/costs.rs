@@ -124,15 +124,14 @@ fn remove(name: &str, is_directory: bool) -> Action {
 fn changes_of_a_mount_stay_within_their_statements_and_pages() {
     let mut meter = Meter::new();
     let mkdir = wire::MakeDirectory { place: place("d"), number: CHOSEN + 1, metadata: pairs(&[("a", "b")]) };
-    let lock = |mode: LockMode| wire::SetLock { place: place("f"), number: CHOSEN, mode: mode.into(), new_epoch: 0 };
     let rename = wire::Rename { from: place("f"), to: place("g"), ..Default::default() };
     let link = wire::Link { from: place("g"), number: CHOSEN, to: place("h") };
     for (name, action, statements_max, pages_max) in [
         ("mkdir", Action::MakeDirectory(mkdir), 38, 14),
         ("rmdir", remove("d", true), 60, 20),
         ("create", create("f", CHOSEN), 52, 14),
-        ("lock", Action::SetLock(lock(LockMode::Exclusive)), 30, 8),
-        ("unlock", Action::SetLock(lock(LockMode::None)), 13, 8),
+        ("lock", set_lock(place("f"), CHOSEN, LockMode::Exclusive), 30, 8),
+        ("unlock", set_lock(place("f"), CHOSEN, LockMode::None), 13, 8),
         ("rename", Action::Rename(rename), 50, 14),
         ("link", Action::Link(link), 65, 20),
         ("unlink", remove("existing", false), 49, 16),

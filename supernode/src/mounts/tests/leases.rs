@@ -51,16 +51,10 @@ pub(super) const WRITERS: [fn(&mut TestGroup) -> String; 23] = [
         by_key(it, "up/d/big", None, ObjectAction::CompleteMultipart(complete))
     },
     |it| {
-        let findings =
-            vec![log::LossFinding { version: 5, stored_as: vec![5], cause: proto::loss::v1::Cause::Damaged.into() }];
-        it.run(Command::RecordLosses(log::RecordLosses { findings, check: None })).unwrap();
-        let holders = vec![Holder {
-            version: 5,
-            directory_id: it.inode("/ada/up/d").number / 2,
-            name: "f".into(),
-            ..Default::default()
-        }];
-        it.code(Command::WriteOff(log::WriteOff { caller: Some(it.caller("root")), source: None, holders }))
+        it.find(5, proto::loss::v1::Cause::Damaged);
+        let directory_id = it.inode("/ada/up/d").number / 2;
+        let holder = Holder { version: 5, directory_id, name: "f".into(), ..Default::default() };
+        it.write_off("root", vec![holder]).err().unwrap_or("ok".into())
     },
     |it| it.write(SHARED, "/ada/up/d/new", CHOSEN, b""),
     |it| it.mkdir(SHARED, "/ada/up/d/new", CHOSEN),

@@ -64,16 +64,14 @@ fn put(target: Target, content: &[u8]) -> Action {
     Action::Put(wire::Put { target, metadata: Vec::new(), content: content.to_vec().into(), digest })
 }
 
+fn set_lock(place: Option<Place>, number: u64, mode: LockMode) -> Action {
+    Action::SetLock(wire::SetLock { place, number, mode: mode.into(), new_epoch: 0 })
+}
+
 impl TestGroup {
     fn look_up(&self, user: &str, place: Option<Place>, own: u64) -> Result<wire::LookupReply, ApplyError> {
-        let request = wire::LookupRequest {
-            place,
-            with_content: false,
-            locks_except_mount: own,
-            mount_id: self.last_holder(),
-            write: None,
-            ..Default::default()
-        };
+        let mount_id = self.last_holder();
+        let request = wire::LookupRequest { place, locks_except_mount: own, mount_id, ..Default::default() };
         nodes::lookup(&self.tables, self.as_caller(user), &request, self.time()).map(|(reply, _)| reply)
     }
 
@@ -151,10 +149,8 @@ impl TestGroup {
     }
 
     fn unlink(&mut self, writer: Writer<'_>, path: &str, is_directory: bool) -> String {
-        self.act(
-            writer,
-            Action::Remove(wire::Remove { place: self.place(path), is_directory, disposal: None, expected: None }),
-        )
+        let asked = wire::Remove { place: self.place(path), is_directory, ..Default::default() };
+        self.act(writer, Action::Remove(asked))
     }
 
     fn set_attributes(&mut self, writer: Writer<'_>, path: &str, set: &[(&str, &str)], remove: &[&str]) -> String {
@@ -162,22 +158,12 @@ impl TestGroup {
         let is_file = self.entry(path).version != 0;
         let place = if is_file { self.place(path) } else { Some(Place { directory: number, name: String::new() }) };
         let remove = remove.iter().map(|key| (*key).into()).collect();
-        self.act(
-            writer,
-            Action::SetAttributes(wire::SetAttributes {
-                place,
-                number,
-                set: pairs(set),
-                remove,
-                incomplete_digest: Default::default(),
-            }),
-        )
+        let asked = wire::SetAttributes { place, number, set: pairs(set), remove, ..Default::default() };
+        self.act(writer, Action::SetAttributes(asked))
     }
 
     fn lock(&mut self, writer: Writer<'_>, path: &str, mode: LockMode) -> String {
-        let asked =
-            wire::SetLock { place: self.place(path), number: self.inode(path).number, mode: mode.into(), new_epoch: 0 };
-        self.act(writer, Action::SetLock(asked))
+        self.act(writer, set_lock(self.place(path), self.inode(path).number, mode))
     }
 
     fn change_mounts(&mut self, user: &str, change: Change) -> String {
@@ -187,11 +173,13 @@ impl TestGroup {
 
     fn mount(&mut self, (user, mount_id, exclusive): Writer<'_>, step: Step, path: &str) -> String {
         let (path, host, directory) = (path.into(), "desk".into(), "/mnt/x".into());
-        let mount = Some(wire::MountDescription { path, exclusive, host, directory, ..Default::default() });
-        self.change_mounts(
-            user,
-            Change::Register(wire::RegisterRequest { mount_id, step: step.into(), mount, ..Default::default() }),
-        )
+        let mount = wire::MountDescription { path, exclusive, host, directory, ..Default::default() };
+        self.register_mount(user, mount_id, step, mount)
+    }
+
+    fn register_mount(&mut self, user: &str, mount_id: u64, step: Step, mount: wire::MountDescription) -> String {
+        let request = wire::RegisterRequest { mount_id, step: step.into(), mount: Some(mount), ..Default::default() };
+        self.change_mounts(user, Change::Register(request))
     }
 }
 
@@ -200,20 +188,12 @@ pub(crate) fn fill_tables(group: &mut TestGroup) {
     assert_eq!(group.make_directory("ada", "/ada/mounted"), "ok");
     assert_eq!(group.mount(HOLDER, Step::Begin, "/ada/mounted"), "ok");
     let place = |name: &str| Some(Place { directory: CHOSEN, name: name.into() });
+    let directory = wire::MakeDirectory { place: group.place("/ada/mounted/d"), number: CHOSEN, metadata: Vec::new() };
     let actions = vec![
-        Action::MakeDirectory(wire::MakeDirectory {
-            place: group.place("/ada/mounted/d"),
-            number: CHOSEN,
-            metadata: Vec::new(),
-        }),
+        Action::MakeDirectory(directory),
         put(Target { place: place("a"), ..group.target("/ada/a", CHOSEN + 1) }, b"small"),
         Action::Rename(wire::Rename { from: place("a"), to: place("b"), ..Default::default() }),
-        Action::SetLock(wire::SetLock {
-            place: place("b"),
-            number: CHOSEN + 1,
-            mode: LockMode::Shared.into(),
-            new_epoch: 0,
-        }),
+        set_lock(place("b"), CHOSEN + 1, LockMode::Shared),
     ];
     group.run(Command::ChangeFiles(group.files_command(HOLDER, actions))).unwrap();
     assert_eq!(group.count("locks"), 1);

@@ -13,11 +13,8 @@ impl TestGroup {
         let (shared, deep) = (mode.contains("shared"), mode.contains("deep"));
         let lifetime_millis = if mode.contains("forever") { u64::MAX } else { LIFETIME_MILLIS };
         let lock = Some(wire::PathLock { shared, deep, owner: String::new(), lifetime_millis });
-        let mount = Some(wire::MountDescription { path: path.into(), lock, ..Default::default() });
-        self.change_mounts(
-            user,
-            Change::Register(wire::RegisterRequest { mount_id, step: step.into(), mount, ..Default::default() }),
-        )
+        let mount = wire::MountDescription { path: path.into(), lock, ..Default::default() };
+        self.register_mount(user, mount_id, step, mount)
     }
 
     fn locks_at(&self, user: &str, path: &str, below: bool) -> Vec<u64> {

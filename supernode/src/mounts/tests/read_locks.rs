@@ -14,11 +14,8 @@ fn leased() -> TestGroup {
 
 /// Returns whether the lock is below a lease.
 fn lock_in_place(group: &mut TestGroup, writer: Writer<'_>, mode: LockMode) -> Result<bool, String> {
-    let asked =
-        wire::SetLock { place: group.place(FILE), number: group.inode(FILE).number, mode: mode.into(), new_epoch: 0 };
-    let mut command = group.files_command(writer, vec![Action::SetLock(asked)]);
-    command.request.as_mut().unwrap().in_place = true;
-    group.run_files(command).remove(0).map(|outcome| outcome.is_below_lease)
+    let lock = set_lock(group.place(FILE), group.inode(FILE).number, mode);
+    group.outcome_in_place(writer, lock).map(|outcome| outcome.is_below_lease)
 }
 
 #[test]

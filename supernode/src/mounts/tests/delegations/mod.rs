@@ -75,10 +75,6 @@ impl TestGroup {
     }
 
     fn act_on_snapshot(&mut self, action: SnapshotAction) -> String {
-        let action = Some(action);
-        let request =
-            Some(proto::buckets::v1::ChangeSnapshotRequest { bucket: "ada".into(), name: "s".into(), action });
-        let caller = Some(self.caller("ada"));
-        self.code(Command::ChangeSnapshot(log::ChangeSnapshot { caller, request, ..Default::default() }))
+        self.change_snapshot("ada", "s", action).err().unwrap_or("ok".into())
     }
 }

@@ -22,13 +22,8 @@ fn every_request_follows_a_rotated_log() {
         assert!(group.has_all_writes("/ada/e/log.2"));
 
         group.mount(SHARED, Step::Begin, "/ada");
-        let lock = wire::SetLock {
-            place: group.place("/ada/d/log"),
-            number: CHOSEN,
-            mode: LockMode::Shared.into(),
-            new_epoch: 0,
-        };
-        assert_eq!(group.act_in_place(SHARED, Action::SetLock(lock)), "ok");
+        let lock = set_lock(group.place("/ada/d/log"), CHOSEN, LockMode::Shared);
+        assert_eq!(group.act_in_place(SHARED, lock), "ok");
         assert_eq!(group.look_up("ada", place, 9).unwrap().lock(), LockMode::Shared);
 
         let target = Some(group.target("/ada/d/log", CHOSEN));

@@ -71,13 +71,7 @@ impl TestGroup {
     fn writes_at(&self, path: &str) -> [Action; 3] {
         let target = Target { if_digest: digest(b"old"), ..self.target(path, CHOSEN) };
         let set = pairs(&[("posix.mode", "600")]);
-        let chmod = wire::SetAttributes {
-            place: self.place(path),
-            number: CHOSEN,
-            set,
-            remove: Vec::new(),
-            incomplete_digest: Default::default(),
-        };
+        let chmod = wire::SetAttributes { place: self.place(path), number: CHOSEN, set, ..Default::default() };
         [put(target.clone(), b"new"), append_to(target), Action::SetAttributes(chmod)]
     }
 

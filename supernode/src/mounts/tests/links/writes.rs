@@ -77,10 +77,7 @@ fn lock_covers_all_names() {
     let mut group = TestGroup::with_file(&NAMES);
     let earlier = ("ada", 5, false);
     assert_eq!([SHARED, earlier].map(|it| group.mount(it, Step::Begin, "/ada")), ["ok"; 2]);
-    let lock = |group: &mut TestGroup, mode: LockMode| {
-        let asked = wire::SetLock { place: group.place(NAMES[0]), number: CHOSEN, mode: mode.into(), new_epoch: 0 };
-        group.act_in_place(SHARED, Action::SetLock(asked))
-    };
+    let lock = |group: &mut TestGroup, mode| group.act_in_place(SHARED, set_lock(group.place(NAMES[0]), CHOSEN, mode));
     assert_eq!(lock(&mut group, LockMode::Exclusive), "ok");
     assert_eq!(group.lock(earlier, NAMES[1], LockMode::Shared), "E_LEASED");
     assert_eq!(group.mount(HOLDER, Step::Begin, "/ada/e"), "E_LEASED");
