@@ -297,8 +297,13 @@ mod tests {
         let usage = Usage { used_bytes: 5, ..Usage::default() };
         let docs = Bucket { config: Some(config), usage: Some(usage), ..Bucket::default() };
         let key = |id: &str, path: &str| {
-            let (access_key_id, user, path) = (id.to_owned(), "ada".to_owned(), path.to_owned());
-            let key = proto::access::v1::AccessKey { access_key_id, user, path, rights: 2, ..Default::default() };
+            let key = proto::access::v1::AccessKey {
+                access_key_id: id.to_owned(),
+                user: "ada".to_owned(),
+                path: path.to_owned(),
+                rights: 2,
+                ..Default::default()
+            };
             (id.to_owned(), key.try_into().unwrap())
         };
         let current = CurrentState {
