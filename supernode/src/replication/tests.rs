@@ -20,7 +20,6 @@ use crate::model::clusters::{condition, location, scan};
 use crate::model::counter;
 use crate::model::upgrade::old_levels;
 use crate::model::versions::version;
-use crate::objects::tests::objects::change;
 use crate::uploads::read::stranded;
 
 const NAMES: [&str; 3] = ["alpha", "beta", "gamma"];
@@ -372,10 +371,10 @@ fn only_idle_moves_and_copies_of_deleted_files_are_stranded() {
 fn upload_parts(world: &mut World, parts: u32) -> Vec<VersionId> {
     let multipart_id = Some(world.group.begin_multipart());
     let upload = |part_number| {
-        world.observe(
-            1,
-            log::ClusterCondition { reports: true, weight: 1 + (part_number - 1) % 3, ..Default::default() },
-        );
+        let weight = 1 + (part_number - 1) % 3;
+        let seen =
+            log::ClusterCondition { cluster_id: IDS[1].to_vec().into(), reports: true, weight, ..Default::default() };
+        world.group.run(Command::PlanCopies(log::PlanCopies { conditions: vec![seen], ..Default::default() })).unwrap();
         let write = Some(Write { key: "big".into(), multipart_id, part_number, ..Write::default() });
         let opening = log::OpenUpload { write, ..world.group.open_command("ada", "/ada/big") };
         let id = world.group.open_with(opening).unwrap();

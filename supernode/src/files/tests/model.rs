@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::{ProptestConfig, Strategy, prop, prop_oneof};
 use proptest::{prop_assert_eq, proptest};
 
-use crate::files::read::list::{Listing, recursive};
+use crate::files::read::list::{Listing, flat, recursive};
 use crate::machine::fixture::TestGroup;
 
 /// A file, identified by its version, or a directory.

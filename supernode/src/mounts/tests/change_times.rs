@@ -5,7 +5,6 @@ use proto::objects::v1::change::Action as ObjectAction;
 use proto::objects::v1::{Pair as Tag, Tags};
 
 use super::*;
-use crate::objects::tests::objects::change;
 
 impl TestGroup {
     fn changed_for(&self, mount_id: u64, path: &str) -> i64 {

@@ -4,7 +4,6 @@ use proto::metadata::MODIFIED_NANOS;
 
 use super::*;
 use crate::model::upgrade::old_levels;
-use crate::objects::tests::objects::change;
 
 #[test]
 fn number_survives_overwrites_and_moves_but_not_copies_or_restores() {

@@ -6,7 +6,7 @@ use proto::objects::v1::{Attributes, Change, Origin, Outcome, Unit, VersioningSt
 use proto::objects::{UNKNOWN_VERSION, etag, import_digest, key_digest, v1 as wire, version_id};
 use proto::rights::Rights;
 
-use super::objects::{change, copy, versioned};
+use super::objects::{change, versioned};
 use crate::core::attributes::DAY_MILLIS;
 use crate::machine::fixture::TestGroup;
 use crate::model::levels;

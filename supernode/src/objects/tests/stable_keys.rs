@@ -12,7 +12,7 @@ use crate::files::read::list::{Listing, recursive};
 use crate::machine::fixture::{TestGroup, to_metadata};
 use crate::model::names::below::KEYS_MAX;
 use crate::model::upgrade::old_levels;
-use crate::objects::read::list;
+use crate::objects::read::{Object, list};
 
 fn with_keys(mut group: TestGroup, keys: &[&str]) -> TestGroup {
     for key in keys {
@@ -24,14 +24,11 @@ fn with_keys(mut group: TestGroup, keys: &[&str]) -> TestGroup {
 /// Each version as `KEY=CONTENT`, and each delete marker as `KEY deleted`.
 fn objects(group: &TestGroup) -> Vec<String> {
     group.check_accounts();
-    group
-        .versions("ada")
-        .into_iter()
-        .map(|it| match group.read(&it.entry.path, Some(it.version.get())) {
-            Some(content) => format!("{}={}", it.key, String::from_utf8(content).unwrap()),
-            None => format!("{} deleted", it.key),
-        })
-        .collect()
+    let describe = |it: Object| match group.read(&it.entry.path, Some(it.version.get())) {
+        Some(content) => format!("{}={}", it.key, String::from_utf8(content).unwrap()),
+        None => format!("{} deleted", it.key),
+    };
+    group.versions("ada").into_iter().map(describe).collect()
 }
 
 fn paths(group: &TestGroup) -> Vec<String> {
