@@ -68,8 +68,7 @@ fn releases_are_gapless_and_sent_until_recorded() {
     assert!(waiting(&bench, 0).is_empty());
     bench.put("ada", "/ada/again");
     assert_eq!(bench.delete("ada", "/ada/again", false), "ok");
-    bench.now += 10_000;
-    bench.expire(10);
+    bench.empty_trash_fully();
     assert_eq!(waiting(&bench, 5)[0].0, 6);
 }
 

@@ -199,6 +199,13 @@ impl TestGroup {
         self.code(Command::SetRole(log::SetRole { caller: Some(self.caller(caller)), user_id, admin }))
     }
 
+    /// Sets the quota of `ada`, as an administrator.
+    pub(crate) fn set_quota(&mut self, bytes: u64) -> String {
+        let caller = Some(self.caller("root"));
+        let user_id = self.user("ada").id.get();
+        self.code(Command::SetQuota(log::SetQuota { caller, user_id, quota_bytes: Some(bytes) }))
+    }
+
     /// Creates a key that lasts [`WINDOW_MILLIS`]. Returns a name that stands for the key, or the code of the refusal.
     pub(crate) fn create_key(&mut self, user: &str, path: &str, rights: Rights) -> Result<String, String> {
         let key_id = AccessKeyId::from_random(self.next_key()).login();

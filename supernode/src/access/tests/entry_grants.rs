@@ -334,8 +334,7 @@ fn restore_of_a_snapshot_without_the_entry_pauses_the_grant() {
 fn grant_ends_when_nothing_can_be_restored() {
     let mut group = shared(false);
     trash(&mut group, HR);
-    group.now += KEEP_MILLIS;
-    group.expire(100);
+    group.empty_trash_fully();
     assert!(group.shares_of("ada").is_empty() && group.shares_of("bob").is_empty());
 
     // Its row does not count against the limit.

@@ -109,8 +109,7 @@ fn holder_of_the_old_entry_sees_only_its_history() {
 
 #[test]
 fn holder_of_the_new_entry_cannot_use_the_old_history() {
-    let mut group = TestGroup::new();
-    group.enable_versioning();
+    let mut group = TestGroup::new().with_versioning(true);
     let old = group.put("ada", PAY);
     group.put("ada", "/ada/a/hr/secret/plan");
     delete_key(&mut group, "ada", "a/hr/secret/plan", None).unwrap();
@@ -132,8 +131,7 @@ fn holder_of_the_new_entry_cannot_use_the_old_history() {
 
 #[test]
 fn holder_cannot_uncover_the_file_that_a_move_has_replaced() {
-    let mut group = TestGroup::new();
-    group.enable_versioning();
+    let mut group = TestGroup::new().with_versioning(true);
     let secret = group.put("ada", PAY);
     let moved = group.put("ada", "/ada/draft");
     ok(group.share("ada", "/ada/draft", "bob", EDITOR));

@@ -11,7 +11,7 @@ use proto::rights::Rights;
 
 use super::shares::{create, id, link};
 use crate::access::read;
-use crate::machine::fixture::{KEEP_MILLIS, TestGroup, WINDOW_MILLIS, ok};
+use crate::machine::fixture::{TestGroup, WINDOW_MILLIS, ok};
 use crate::model::access::review_shares::{self, Cause};
 use crate::model::access::share;
 use crate::model::buckets::update::Update;
@@ -135,8 +135,7 @@ fn links_grants_and_administrators_keys_end_with_their_bucket() {
     ok(group.grant("ada", "/ada/a", "bob", Rights::READ));
     ok(group.delete("ada", "/ada/a", true));
     assert_eq!(stored(&group), [4, 5, 6]);
-    group.now += KEEP_MILLIS;
-    group.expire(100);
+    group.empty_trash_fully();
     ok(group.change("ada", Change::DeleteBucket("ada".into())));
     assert_eq!((stored(&group), group.count("grants"), group.count("access_keys")), (vec![6], 0, 3));
 }

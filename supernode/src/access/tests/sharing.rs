@@ -41,8 +41,8 @@ fn publication_and_renewal_check_the_grant_and_the_key_again() {
 #[test]
 fn a_write_only_user_learns_neither_versions_nor_usage() {
     let mut group = TestGroup::new();
-    let (caller, user_id) = (Some(group.caller("root")), group.caller("ada").user_id);
-    group.run(Command::SetQuota(log::SetQuota { caller, user_id, quota_bytes: Some(777) })).unwrap();
+    let user_id = group.caller("ada").user_id;
+    assert_eq!(group.set_quota(777), "ok");
     let version = group.put("ada", "/ada/file").get();
     group.grant("ada", "/ada", "bob", Rights::WRITE);
     let mut open = |size, if_absent, if_version| {
@@ -192,13 +192,8 @@ fn held_grants_are_those_in_the_buckets_of_others() {
     }
     let key = group.create_key("bob", "/ada/y", Rights::LIST).unwrap();
     let held = |user: &str, after| {
-        let found = read::list_held(
-            &group.tables,
-            group.as_caller(user),
-            &"/".parse().unwrap(),
-            (after, common::ids::UserId::new(99)),
-            9,
-        );
+        let after = (after, common::ids::UserId::new(99));
+        let found = read::list_held(&group.tables, group.as_caller(user), &"/".parse().unwrap(), after, 9);
         found.unwrap().iter().map(|grant| grant.path().to_owned()).collect::<Vec<_>>()
     };
     assert_eq!(held("bob", ""), ["/ada/x", "/ada/y"]);

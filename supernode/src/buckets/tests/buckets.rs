@@ -5,7 +5,7 @@ use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
 use proto::rights::{self, Rights};
 
-use crate::machine::fixture::{KEEP_MILLIS, TestGroup, user_command};
+use crate::machine::fixture::{TestGroup, user_command};
 use crate::model::levels;
 use crate::model::upgrade::old_levels;
 
@@ -32,8 +32,7 @@ fn a_bucket_quota_counts_all_writers_and_strict_trash() {
     assert_eq!(group.try_put("ada", "/ada/elsewhere", 500), "ok");
     group.delete("ada", "/lab/a", false);
     assert_eq!(group.try_put("bob", "/lab/b", 51), "E_QUOTA");
-    group.now += KEEP_MILLIS;
-    group.expire(10);
+    group.empty_trash_fully();
     assert_eq!(group.try_put("bob", "/lab/b", 150), "ok");
     group.check_accounts();
 }
@@ -49,8 +48,7 @@ fn a_bucket_is_deleted_only_when_empty_and_its_successor_inherits_nothing() {
     assert_eq!(group.change("ada", delete("lab")), "E_NOT_EMPTY");
     group.delete("ada", "/lab/file", false);
     assert_eq!(group.change("ada", delete("lab")), "E_NOT_EMPTY");
-    group.now += KEEP_MILLIS;
-    group.expire(10);
+    group.empty_trash_fully();
     assert_eq!(group.change("bob", delete("lab")), "E_BUCKET_NOT_FOUND");
     assert_eq!(group.change("ada", delete("lab")), "ok");
     assert_eq!(group.publish(late[1], 100), "E_NOT_FOUND");
@@ -73,9 +71,7 @@ fn a_transfer_moves_the_usage_of_a_migrated_bucket() {
     assert_eq!(group.change("root", transfer("ada", "bob")), "ok");
     assert_eq!((group.user("ada").used_bytes, group.user("bob").used_bytes), (0, 200));
     assert_eq!(open.map(|upload| group.publish(upload, 100)), ["E_NOT_FOUND", "ok"]);
-    group.now += KEEP_MILLIS;
-    group.expire(10);
-    group.check_accounts();
+    group.empty_trash_fully();
 }
 
 #[test]

@@ -56,8 +56,7 @@ fn operations_on_a_directory_record_each_entry_in_an_order_that_a_file_system_ca
 
 #[test]
 fn removed_marker_or_version_reveals_the_one_before() {
-    let mut group = TestGroup::new();
-    group.enable_versioning();
+    let mut group = TestGroup::new().with_versioning(true);
     let [first, _, third] = [b"1", b"2", b"3"].map(|content| group.put_key("ada", "k", content).unwrap());
     let mut watcher = Watcher::of_owner(&mut group, "ada");
     let mut apply = |version, action| group.change_key("k", version, action).unwrap().version;

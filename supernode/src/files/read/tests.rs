@@ -301,8 +301,7 @@ fn a_version_is_found_at_its_path_until_it_is_released() {
     bench.delete("ada", "/ada/x", false);
     assert_eq!(refusal(ask(&bench, "/ada/x", None)).code(), "E_NOT_FOUND");
     assert_eq!(ask(&bench, "/ada/x", Some(new)).unwrap(), new);
-    bench.now += KEEP_MILLIS;
-    bench.expire(10);
+    bench.empty_trash_fully();
     assert_eq!(refusal(ask(&bench, "/ada/x", Some(new))).code(), "E_NOT_FOUND");
 }
 
@@ -323,8 +322,7 @@ fn a_moved_version_is_found_in_its_bucket_until_it_is_released() {
     }
     bench.delete("ada", "/ada/e", true);
     assert_eq!(ask(&bench, "/ada/d/x", version).unwrap(), version);
-    bench.now += KEEP_MILLIS;
-    bench.expire(10);
+    bench.empty_trash_fully();
     assert_eq!(refusal(ask(&bench, "/ada/d/x", version)).code(), "E_NOT_FOUND");
 }
 

@@ -8,6 +8,7 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use raft_server::row;
 
+use super::model::path;
 use crate::files::read::list::{Listing, recursive};
 use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup, refusal};
 use crate::model::totals::installation;
@@ -37,11 +38,6 @@ enum Step {
     /// The cluster records the releases and outcomes that it received.
     Record,
     Forget,
-}
-
-fn path() -> impl Strategy<Value = String> {
-    prop::collection::vec(prop::sample::select(vec!["a", "a-b", "b"]), 1..4)
-        .prop_map(|names| format!("/ada/{}", names.join("/")))
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -117,12 +113,9 @@ fn apply_step(bench: &mut TestGroup, opened: &mut OpenedUploads, step: &Step) {
             }
         }
         Step::EmptyTrash(path) => {
-            let command = log::EmptyTrash {
-                parts: true,
-                caller: Some(bench.caller("ada")),
-                path: path.clone(),
-                trash_ids: in_trash(bench).into_iter().take(2).collect(),
-            };
+            let trash_ids = in_trash(bench).into_iter().take(2).collect();
+            let command =
+                log::EmptyTrash { caller: Some(bench.caller("ada")), path: path.clone(), trash_ids, parts: true };
             bench.code(Command::EmptyTrash(command));
         }
         Step::Later => bench.now += KEEP_MILLIS,

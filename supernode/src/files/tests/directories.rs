@@ -275,8 +275,7 @@ fn files_and_directories_of_a_user_are_limited() {
     assert_eq!(bench.code_within(4, bench.restore_command("ada", 1, "", "/ada/a")), "ok");
     bench.check_accounts();
     assert_eq!(bench.delete("ada", "/ada/a", true), "ok");
-    bench.now += KEEP_MILLIS;
-    bench.expire(10);
+    bench.empty_trash_fully();
     assert_eq!(bench.user("ada").entries, 0);
     bench.check_accounts();
 }

@@ -25,7 +25,7 @@ enum Operation {
 }
 
 /// Uses only a few names, some of which sort differently when followed by a slash.
-fn path() -> impl Strategy<Value = String> {
+pub(super) fn path() -> impl Strategy<Value = String> {
     prop::collection::vec(prop::sample::select(vec!["a", "a-b", "b"]), 1..4)
         .prop_map(|names| format!("/ada/{}", names.join("/")))
 }

@@ -150,8 +150,7 @@ fn open_file_outlasts_the_trash_period() {
 
 #[test]
 fn suspension_keeps_the_last_version_of_an_open_file() {
-    let mut group = TestGroup::new();
-    group.enable_versioning();
+    let mut group = TestGroup::new().with_versioning(true);
     group.write(SHARED, "/ada/f", CHOSEN, b"1");
     group.configure(ObjectAction::SetVersioning(VersioningState::Suspended.into()));
     assert_eq!([b"2", b"3"].map(|content| rewrite(&mut group, SHARED, "/ada/f", content)), ["ok"; 2]);

@@ -27,8 +27,7 @@ fn number_survives_overwrites_and_moves_but_not_copies_or_restores() {
 
 #[test]
 fn number_follows_the_file_through_its_history() {
-    let mut group = TestGroup::new();
-    group.enable_versioning();
+    let mut group = TestGroup::new().with_versioning(true);
     let versions = [b"1", b"2", b"3"].map(|content| group.put_key("ada", "f", content).unwrap());
     let number = group.inode("/ada/f").number;
     group.delete_key("f", Some(versions[2]));

@@ -12,7 +12,7 @@ use crate::machine::fixture::{KEEP_MILLIS, TestGroup, only};
 use crate::model::levels;
 use crate::model::upgrade::old_levels;
 
-fn with_quota(bytes: u64) -> TestGroup {
+pub(crate) fn with_quota(bytes: u64) -> TestGroup {
     let mut group = TestGroup::new();
     group.set_bucket(only!(quota_bytes: Some(bytes)));
     group

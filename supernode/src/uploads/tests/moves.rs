@@ -5,7 +5,7 @@ use common::lifecycle::Session;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 
-use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup};
+use crate::machine::fixture::{ALPHA, TestGroup};
 use crate::model::clusters::cluster;
 use crate::model::versions::locate::ContentLocation;
 use crate::model::versions::version;
@@ -42,9 +42,7 @@ fn find(bench: &TestGroup, path: &str) -> (VersionId, Option<u64>) {
 }
 
 fn release_trash(bench: &mut TestGroup) -> Vec<u64> {
-    bench.now += KEEP_MILLIS;
-    bench.expire(10);
-    bench.check_accounts();
+    bench.empty_trash_fully();
     let alpha = cluster::by_name(&bench.tables, "alpha").unwrap().unwrap().number;
     cluster::pending_releases(&bench.tables, alpha, 0, 10).unwrap().iter().map(|(_, version)| version.get()).collect()
 }

@@ -175,8 +175,7 @@ fn the_quota_counts_reservations_and_the_trash() {
     assert_eq!(bench.try_open("ada", "/ada/d"), "E_QUOTA");
     assert_eq!(bench.delete("ada", "/ada/b", false), "ok");
     assert_eq!(bench.user("ada").used_bytes, 250);
-    bench.now += 10_000;
-    bench.expire(10);
+    bench.empty_trash_fully();
     assert_eq!((bench.user("ada").used_bytes, bench.user("ada").reserved_bytes), (0, 0));
     bench.check_accounts();
 }

@@ -85,15 +85,12 @@ fn an_aborted_key_stores_nothing_later() {
 fn inline_upload_checks_condition_permission_and_quota() {
     let mut bench = TestGroup::new();
     bench.put_small("ada", "/ada/f", b"here");
-    let root = bench.caller("root");
     let mut absent = bench.put_command("ada", "/ada/f", b"x");
     absent.upload.as_mut().unwrap().condition = Some(log::Condition { if_absent: true, ..log::Condition::default() });
     assert_eq!(put(&mut bench, &absent), "E_EXISTS");
     assert_eq!(bench.try_put("bob", "/ada/g", 1), "E_NOT_FOUND");
     assert_eq!(bench.try_put("ada", "/ada/f/g", 1), "E_NOT_A_DIRECTORY");
-    let ada = bench.caller("ada");
-    let quota = log::SetQuota { caller: Some(root), user_id: ada.user_id, quota_bytes: Some(6) };
-    bench.run(Command::SetQuota(quota)).unwrap();
+    assert_eq!(bench.set_quota(6), "ok");
     assert_eq!(bench.try_put("ada", "/ada/g", 3), "E_QUOTA");
     assert_eq!(bench.try_put("ada", "/ada/g", 2), "ok");
     bench.check_accounts();

@@ -78,10 +78,7 @@ const REVOCATIONS: [fn(&mut TestGroup, log::Caller) -> String; 8] = [
         let caller = Some(it.caller("root"));
         it.code(Command::Logout(log::Logout { caller, user_id: bob.user_id, login_id: None, expires_millis: 1 }))
     },
-    |it, _| {
-        let caller = Some(it.caller("root"));
-        it.code(Command::SetQuota(log::SetQuota { caller, user_id: it.caller("ada").user_id, quota_bytes: Some(1) }))
-    },
+    |it, _| it.set_quota(1),
     |it, _| it.configure_bucket("root", "ada", only!(audit_reads: true)),
 ];
 

@@ -28,9 +28,7 @@ fn write_needs_the_rights_and_the_lease_at_every_name() {
 #[test]
 fn quota_and_disposal_apply_to_every_name() {
     let mut group = TestGroup::with_file(&NAMES);
-    let user_id = group.caller("ada").user_id;
-    let quota = log::SetQuota { caller: Some(group.caller("root")), user_id, quota_bytes: Some(20) };
-    group.run(Command::SetQuota(quota)).unwrap();
+    assert_eq!(group.set_quota(20), "ok");
     for (size, expected) in [(11, "E_QUOTA"), (4, "ok"), (10, "ok")] {
         let replaced = Some(wire::Disposal { discard_version: group.entry(NAMES[1]).version, is_open: false });
         let continued_version = group.entry(NAMES[1]).version;

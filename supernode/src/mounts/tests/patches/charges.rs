@@ -3,7 +3,6 @@
 use proto::names::v1::{ByteRanges, KeptContent};
 
 use super::*;
-use crate::machine::fixture::KEEP_MILLIS;
 use crate::model::levels;
 use crate::model::upgrade::old_levels;
 use crate::space::background::plan_thinning;
@@ -98,8 +97,7 @@ fn version_costs_its_whole_size_once_nothing_later_pays_for_it() {
     site.commit(0, false);
     site.commit(1000, false);
     site.group.delete("ada", DATABASE, false);
-    site.group.now += KEEP_MILLIS;
-    site.group.expire(10);
+    site.group.empty_trash_fully();
     assert_eq!((site.group.count("trash"), site.used()), (2, SIZE + 100));
     assert_eq!(site.group.restore("ada", 1, "", ""), "ok");
     assert_eq!(site.used(), 2 * SIZE);

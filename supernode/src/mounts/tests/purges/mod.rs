@@ -10,12 +10,11 @@ use self::disks::{Disks, MIB};
 use super::*;
 use crate::access::tests::shares::link;
 use crate::context::memory::upload_reports::UploadReport;
-use crate::machine::fixture::only;
 use crate::model::buckets::bucket;
 use crate::model::levels;
 use crate::model::trash::purger::Scope;
 use crate::space::claims::{self, Reported};
-use crate::trash::tests::rules::put_and_delete;
+use crate::trash::tests::rules::{self, put_and_delete};
 
 const WRITE_AND_DELETE: Rights = Rights::WRITE.union(Rights::DELETE);
 
@@ -50,8 +49,7 @@ impl TestGroup {
 }
 
 fn with_quota(bytes: u64) -> TestGroup {
-    let mut group = TestGroup::new();
-    group.set_bucket(only!(quota_bytes: Some(bytes)));
+    let mut group = rules::with_quota(bytes);
     assert_eq!(group.make_directory("ada", "/ada/in"), "ok");
     group
 }
