@@ -32,7 +32,6 @@ pub(crate) fn is_busy(error: &DataError) -> bool {
     kind == Kind::Busy || passing.iter().any(|error| error.code() == *code)
 }
 
-/// The backoff state of one piece of work.
 pub(crate) struct BusyBackoff {
     backoff: Backoff,
     since: Option<Instant>,

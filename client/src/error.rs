@@ -314,7 +314,6 @@ pub fn kind_of_io(error: &io::Error) -> Kind {
     }
 }
 
-/// Extracts the message of a panic.
 fn panic_message(payload: &(dyn std::any::Any + Send)) -> String {
     let text = payload.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| payload.downcast_ref::<String>().cloned()).unwrap_or_else(|| "without a message".to_owned())

@@ -362,7 +362,6 @@ pub fn expiry(now: WallTime, login: &Login) -> WallTime {
     WallTime::from_millis(now.as_millis().saturating_add(lifetime))
 }
 
-/// The hint for logging in again.
 pub(crate) fn login_hint(profile: &Profile) -> String {
     let address = profile.supernodes.first().map_or("HOST:PORT", String::as_str);
     let how = if profile.single_sign_on { "--sso".to_owned() } else { format!("--user {}", profile.user) };

@@ -224,7 +224,6 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// The name of the gateway that the machine runs.
     pub(crate) fn gateway_name(&self) -> String {
         format!("{}-gateway", self.name)
     }

@@ -107,7 +107,6 @@ pub(super) fn cluster_of(end: &wire::LinkEnd) -> Option<String> {
     (end.kind() == wire::ServerKind::Node).then(|| end.cluster.clone())
 }
 
-/// Describes the servers that have a fault.
 pub(super) fn servers_with(reply: &wire::StatusReply, has_fault: fn(&wire::GroupMember) -> bool) -> Vec<String> {
     let supernodes = reply.names.iter().flat_map(|names| &names.members).filter(|member| has_fault(member));
     let mut found = Vec::from_iter(supernodes.map(|member| ProcessKind::Supernode.describe(&member.name, None)));

@@ -62,7 +62,6 @@ pub struct Args {
     dry_run: bool,
 }
 
-/// The items to delete.
 struct Plan {
     resolved: ResolvedSources,
     /// Paths that exist only in the trash.

@@ -397,7 +397,6 @@ fn print_planned(context: &Context, job: &Job<Item>) -> Result<(), Failure> {
     })
 }
 
-/// The error for a download that skipped unreadable ranges.
 fn skipped_damage_failure(report: &DownloadReport) -> Failure {
     let missing = report.damaged.iter().flat_map(|damaged| &damaged.missing);
     let bytes = ByteCount::new(missing.map(|range| range.last - range.first + 1).sum());

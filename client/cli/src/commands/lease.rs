@@ -212,7 +212,6 @@ pub(crate) fn table(console: &Console, rows: &[Row], indent: &str) -> Vec<String
     console.format_table(&header, &rows.iter().map(cells).collect::<Vec<_>>(), &[])
 }
 
-/// Describes the disk caches of the mounts.
 pub(crate) fn cache_lines(rows: &[Row]) -> Vec<String> {
     let describe = |row: &Row| {
         let [used, limit, hits, misses] =

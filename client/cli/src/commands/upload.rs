@@ -85,7 +85,6 @@ pub struct Args {
     stdin: StdinOptions,
 }
 
-/// The result for one file or directory.
 enum ItemOutcome {
     File(String, Box<UploadDetails>),
     /// A directory with its modification time.

@@ -202,7 +202,6 @@ impl Failure {
     }
 }
 
-/// The hint for the `error` of a local file.
 fn local_hint(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::NotFound => "check the path",

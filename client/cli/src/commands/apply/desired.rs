@@ -230,7 +230,6 @@ fn invalid(message: String) -> Failure {
     Failure::of(ErrorCode::Config, message).hint("`dbfs apply --help` shows an example with every key")
 }
 
-/// The error for an invalid entry called `name`.
 pub(super) fn invalid_entry(file: &str, name: &Spanned<String>, reason: &str) -> Failure {
     invalid(format!("{file}: {}: {reason} at line {}", name.value, name.referenced.line()))
 }

@@ -174,7 +174,6 @@ pub async fn purge(
     Ok(())
 }
 
-/// The first version in `bucket` that `matches`.
 async fn find_version(
     client: &Client,
     bucket: &RemotePath,

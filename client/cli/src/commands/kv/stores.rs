@@ -87,7 +87,6 @@ pub(super) async fn create(context: &Context, args: CreateArgs) -> Result<(), Fa
     show::summary(console, &store)
 }
 
-/// Fails unless `existing` has the requested settings.
 fn check_same_settings(existing: &StoreInfo, wanted: &StoreOptions) -> Result<(), Failure> {
     let differs = |wanted: &Option<String>, actual: &str| wanted.as_ref().is_some_and(|wanted| wanted != actual);
     let settings = [

@@ -282,7 +282,6 @@ async fn decommission(
     found.report(context, "retired")
 }
 
-/// Describes the data that is lost if `node` is retired.
 fn describe_data_loss(cluster: &ClusterState, node: &NodeInfo) -> String {
     let (copies, repair) = (node.copies, &cluster.repair);
     if copies == 0 {

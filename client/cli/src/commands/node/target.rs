@@ -64,7 +64,6 @@ pub(super) fn all_nodes(installation: Report) -> Vec<NodeTarget> {
     all
 }
 
-/// The members of one group.
 pub(crate) fn members_of(installation: Report, group: &str) -> Result<Vec<NodeTarget>, Failure> {
     let mut members = all_nodes(installation);
     members.retain(|found| found.group == group);
@@ -124,7 +123,6 @@ impl NodeTarget {
         self.disk.as_ref().and_then(|disk| disk.id)
     }
 
-    /// Describes the node or disk for messages.
     pub(super) fn describe(&self, name: &str) -> String {
         match &self.disk {
             Some(disk) => format!("disk {} of node {name}", disk.path),
