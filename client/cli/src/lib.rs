@@ -57,7 +57,7 @@ pub const TRANSFER_GRACE: Duration = Duration::from_secs(15);
 
 /// The commands that connect to an installation.
 #[derive(Clone, Debug, clap::Subcommand)]
-#[allow(missing_docs, reason = "clap takes the help texts from each command's argument struct")]
+#[allow(missing_docs, reason = "clap takes the help texts from each command's argument type")]
 pub enum Command {
     #[command(visible_alias = "put")]
     Upload(upload::Args),
@@ -73,9 +73,12 @@ pub enum Command {
     Append(append::Args),
     #[command(visible_alias = "rm")]
     Delete(delete::Args),
-    Trash(trash::Args),
-    Versions(versions::Args),
-    Snapshot(snapshot::Args),
+    #[command(subcommand)]
+    Trash(trash::Verb),
+    #[command(subcommand)]
+    Versions(versions::Verb),
+    #[command(subcommand)]
+    Snapshot(snapshot::Verb),
     Watch(watch::Args),
     Cp(cp::Args),
     Mv(mv::Args),
@@ -85,21 +88,28 @@ pub enum Command {
     Cat(download::CatArgs),
     Placement(placement::Args),
     Locate(locate::Args),
-    Kv(kv::Args),
+    #[command(subcommand)]
+    Kv(kv::Verb),
     Status(status::Args),
     Top(top::Args),
     Leader(leader::Args),
     Invite(invite::Args),
-    Lease(lease::Args),
+    #[command(subcommand)]
+    Lease(lease::Verb),
     Login(login::Args),
     Logout(login::LogoutArgs),
     /// Shows the current user and their storage usage
     Whoami,
-    User(user::Args),
-    Bucket(bucket::Args),
-    Group(group::Args),
-    Grant(grant::Args),
-    Key(key::Args),
+    #[command(subcommand)]
+    User(user::Verb),
+    #[command(subcommand)]
+    Bucket(bucket::Verb),
+    #[command(subcommand)]
+    Group(group::Verb),
+    #[command(subcommand)]
+    Grant(grant::Verb),
+    #[command(subcommand)]
+    Key(key::Verb),
     Share(share::Args),
     Audit(audit::Args),
     Apply(apply::Args),
@@ -109,13 +119,20 @@ pub enum Command {
     /// Parsed by the `dbfs` crate, which adds the subcommands that run on the node's own machine.
     #[command(skip)]
     Node(node::Verb),
-    Replication(replication::Args),
-    Tier(tier::Args),
-    Webhook(webhook::Args),
-    Erasure(erasure::Args),
-    Heal(heal::Args),
-    Rebalance(rebalance::Args),
-    Scrub(scrub::Args),
+    #[command(subcommand)]
+    Replication(replication::Verb),
+    #[command(subcommand)]
+    Tier(tier::Verb),
+    #[command(subcommand)]
+    Webhook(webhook::Verb),
+    #[command(subcommand)]
+    Erasure(erasure::Verb),
+    #[command(subcommand)]
+    Heal(heal::Verb),
+    #[command(subcommand)]
+    Rebalance(rebalance::Verb),
+    #[command(subcommand)]
+    Scrub(scrub::Verb),
     Explain(explain::Args),
     /// Shows the program version and the protocol version
     Version,
@@ -140,24 +157,24 @@ pub const fn grace(command: &Command) -> Duration {
 /// `check`, which must run to the end because its result is its exit status.
 const fn changes_something(command: &Command) -> bool {
     match command {
-        Command::Trash(args) => args.changes_something(),
-        Command::Versions(args) => args.changes_something(),
-        Command::Snapshot(args) => args.changes_something(),
-        Command::Bucket(args) => args.changes_something(),
-        Command::Group(args) => args.changes_something(),
-        Command::Grant(args) => args.changes_something(),
-        Command::Key(args) => args.changes_something(),
-        Command::Kv(args) => args.changes_something(),
-        Command::Lease(args) => args.changes_something(),
         Command::Share(args) => args.changes_something(),
         Command::Apply(args) => args.changes_something(),
-        Command::Rebalance(args) => args.changes_something(),
-        Command::Replication(args) => args.changes_something(),
-        Command::Tier(args) => args.changes_something(),
-        Command::Webhook(args) => args.changes_something(),
-        Command::Cluster(verb) => verb.changes_something(),
-        Command::Node(verb) => verb.changes_something(),
         Command::List(_)
+        | Command::Trash(trash::Verb::List { .. })
+        | Command::Versions(versions::Verb::List { .. })
+        | Command::Snapshot(snapshot::Verb::List { .. } | snapshot::Verb::Diff(_))
+        | Command::Bucket(bucket::Verb::List)
+        | Command::Group(group::Verb::List { .. })
+        | Command::Grant(grant::Verb::List { .. } | grant::Verb::Explain { .. })
+        | Command::Key(key::Verb::List { .. })
+        | Command::Kv(kv::Verb::List { .. } | kv::Verb::Info { .. } | kv::Verb::Get(_) | kv::Verb::Scan(_))
+        | Command::Lease(lease::Verb::List)
+        | Command::Rebalance(rebalance::Verb::Plan | rebalance::Verb::Status)
+        | Command::Replication(replication::Verb::Status { .. })
+        | Command::Tier(tier::Verb::List | tier::Verb::Status { .. })
+        | Command::Webhook(webhook::Verb::List)
+        | Command::Cluster(cluster::Verb::Links)
+        | Command::Node(node::Verb::Ls { .. } | node::Verb::Info { .. })
         | Command::Search(_)
         | Command::Watch(_)
         | Command::Stat(_)
@@ -233,9 +250,9 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Update(args) => update::run(context, args).await,
         Command::Append(args) => append::run(context, args).await,
         Command::Delete(args) => delete::run(context, args).await,
-        Command::Trash(args) => trash::run(context, args).await,
-        Command::Versions(args) => versions::run(context, args).await,
-        Command::Snapshot(args) => snapshot::run(context, args).await,
+        Command::Trash(verb) => trash::run(context, verb).await,
+        Command::Versions(verb) => versions::run(context, verb).await,
+        Command::Snapshot(verb) => snapshot::run(context, verb).await,
         Command::Watch(args) => watch::run(context, args).await,
         Command::Cp(args) => cp::run(context, args).await,
         Command::Mv(args) => mv::run(context, args).await,
@@ -245,32 +262,32 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Cat(args) => download::cat(context, args).await,
         Command::Placement(args) => placement::run(context, args).await,
         Command::Locate(args) => locate::run(context, args).await,
-        Command::Kv(args) => kv::run(context, args).await,
+        Command::Kv(verb) => kv::run(context, verb).await,
         Command::Status(args) => status::run(context, args).await,
         Command::Top(args) => top::run(context, args).await,
         Command::Invite(args) => invite::run(context, args).await,
         Command::Leader(args) => leader::run(context, args).await,
-        Command::Lease(args) => lease::run(context, args).await,
+        Command::Lease(verb) => lease::run(context, verb).await,
         Command::Login(args) => login::run(context, args).await,
         Command::Logout(args) => login::logout(context, args).await,
         Command::Whoami => user::whoami(context).await,
-        Command::User(args) => user::run(context, args).await,
-        Command::Bucket(args) => bucket::run(context, args).await,
-        Command::Group(args) => group::run(context, args).await,
-        Command::Grant(args) => grant::run(context, args).await,
-        Command::Key(args) => key::run(context, args).await,
+        Command::User(verb) => user::run(context, verb).await,
+        Command::Bucket(verb) => bucket::run(context, verb).await,
+        Command::Group(verb) => group::run(context, verb).await,
+        Command::Grant(verb) => grant::run(context, verb).await,
+        Command::Key(verb) => key::run(context, verb).await,
         Command::Share(args) => share::run(context, args).await,
         Command::Audit(args) => audit::run(context, args).await,
         Command::Apply(args) => apply::run(context, args).await,
         Command::Cluster(verb) => cluster::run(context, verb).await,
         Command::Node(verb) => node::run(context, verb).await,
-        Command::Replication(args) => replication::run(context, args).await,
-        Command::Tier(args) => tier::run(context, args).await,
-        Command::Webhook(args) => webhook::run(context, args).await,
-        Command::Erasure(args) => erasure::run(context, args).await,
-        Command::Heal(args) => heal::run(context, args).await,
-        Command::Rebalance(args) => rebalance::run(context, args).await,
-        Command::Scrub(args) => scrub::run(context, args).await,
+        Command::Replication(verb) => replication::run(context, verb).await,
+        Command::Tier(verb) => tier::run(context, verb).await,
+        Command::Webhook(verb) => webhook::run(context, verb).await,
+        Command::Erasure(verb) => erasure::run(context, verb).await,
+        Command::Heal(verb) => heal::run(context, verb).await,
+        Command::Rebalance(verb) => rebalance::run(context, verb).await,
+        Command::Scrub(verb) => scrub::run(context, verb).await,
         Command::Explain(args) => explain::run(context, &args),
         Command::Version => print_version(context),
     }

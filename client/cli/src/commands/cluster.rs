@@ -52,12 +52,6 @@ pub struct MemberArgs {
     dry_run: bool,
 }
 
-impl Verb {
-    pub(crate) const fn changes_something(&self) -> bool {
-        !matches!(self, Verb::Links)
-    }
-}
-
 pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
     match verb {
         Verb::Link(args) => cluster_links::change(context, args, true).await,

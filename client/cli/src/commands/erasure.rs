@@ -27,14 +27,8 @@ const HOLD_MAX: Duration = Duration::from_secs(20);
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// Shows the progress of erasure coding, which `bucket set --erasure` turns on (admin).
-#[derive(Clone, Debug, clap::Args)]
-pub struct Args {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(Clone, Debug, clap::Subcommand)]
-enum Verb {
+pub enum Verb {
     /// Shows the coded data of each cluster, the space saved, and how many nodes, hosts and zones may fail
     Status {
         /// Wait until all files that are old enough are converted, and their space is freed. Fails if a cluster's
@@ -44,7 +38,7 @@ enum Verb {
     },
 }
 
-pub(crate) async fn run(context: &Context, Args { verb: Verb::Status { wait } }: Args) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, Verb::Status { wait }: Verb) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
     let (client, console) = (&connection.client, &context.console);
     preflight::require_admin(client).await?;

@@ -28,7 +28,7 @@ const SUSPENDED: &str = "(suspended: public access is forbidden)";
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Shares buckets and directories with users, groups or everyone.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Subcommand)]
 #[command(after_help = "\
 Examples:
   dbfs grant add /admin/plans --group team --rights list,read
@@ -50,13 +50,7 @@ administrators have all rights.
 
 --everyone makes a path public: anyone who can reach a gateway has the rights without a login, through S3 and at \
 /public/BUCKET/PATH. It accepts only read and list.")]
-pub struct Args {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
-#[derive(Clone, Debug, clap::Subcommand)]
-enum Verb {
+pub enum Verb {
     /// Gives rights to a user, a group or everyone, in addition to those that they have
     Add {
         #[command(flatten)]
@@ -92,7 +86,7 @@ enum Verb {
 
 #[derive(Clone, Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("grantee").required(true))]
-struct GrantArgs {
+pub struct GrantArgs {
     /// A bucket, a directory or a file
     path: String,
     /// The user who holds the grant
@@ -119,26 +113,20 @@ impl GrantArgs {
     }
 }
 
-impl Args {
-    pub(crate) const fn changes_something(&self) -> bool {
-        matches!(self.verb, Verb::Add { .. } | Verb::Remove { .. })
-    }
-}
-
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    let Remote { profile, path, .. } = match &args.verb {
+pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
+    let Remote { profile, path, .. } = match &verb {
         Verb::Add { grant, .. } | Verb::Remove { grant, .. } => Remote::parse_writable(&grant.path)?,
         Verb::List { path } | Verb::Explain { path, .. } => path.parse()?,
     };
     // A move may have given a share a path that is too long for a new grant.
-    if matches!(args.verb, Verb::Add { .. }) || (args.changes_something() && path.is_root()) {
+    if matches!(verb, Verb::Add { .. }) || (matches!(verb, Verb::Remove { .. }) && path.is_root()) {
         check_path(&path).map_err(|reason| Failure::of(ErrorCode::Path, reason).at(path.as_str()))?;
     }
-    if let Verb::Add { grant, rights } = &args.verb {
+    if let Verb::Add { grant, rights } = &verb {
         check_rights(&grant.grantee(), *rights).map_err(|reason| Failure::usage(reason).at(path.as_str()))?;
     }
     let (client, console) = (&context.connection(profile.as_deref()).await?.client, &context.console);
-    let result = match args.verb {
+    let result = match verb {
         Verb::Add { grant, rights } => add(context, client, &path, &grant, rights).await,
         Verb::Remove { grant, rights } => remove(context, client, &path, &grant, rights.unwrap_or(Rights::ALL)).await,
         Verb::List { .. } => list(console, client, &path).await,

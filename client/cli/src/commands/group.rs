@@ -13,19 +13,13 @@ use crate::output::failure::Failure;
 use crate::output::human;
 
 /// Manages groups of users, who receive grants together.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Subcommand)]
 #[command(after_help = "\
 Examples:
   dbfs group create team
   dbfs group add team ada bob
   dbfs grant add /admin/plans --group team --rights list,read")]
-pub struct Args {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
-#[derive(Clone, Debug, clap::Subcommand)]
-enum Verb {
+pub enum Verb {
     /// Creates an empty group (admin)
     Create(GroupArgs),
     /// Deletes a group and its grants (admin)
@@ -44,7 +38,7 @@ enum Verb {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-struct GroupArgs {
+pub struct GroupArgs {
     /// The name of the group
     #[arg(value_name = "GROUP", value_parser = parse_name)]
     name: String,
@@ -54,7 +48,7 @@ struct GroupArgs {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-struct MemberArgs {
+pub struct MemberArgs {
     #[command(flatten)]
     group: GroupArgs,
     /// Login names
@@ -62,15 +56,9 @@ struct MemberArgs {
     users: Vec<String>,
 }
 
-impl Args {
-    pub(crate) const fn changes_something(&self) -> bool {
-        !matches!(self.verb, Verb::List { .. })
-    }
-}
-
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
     let (client, console) = (&context.connection(None).await?.client, &context.console);
-    match args.verb {
+    match verb {
         Verb::Create(group) => create(console, client, group).await,
         Verb::Delete(group) => delete(context, client, group).await,
         Verb::List { name: Some(name) } => print(console, &[preflight::find_group(client, &name).await?]),

@@ -12,14 +12,8 @@ use client::health;
 use client::names::{ClusterState, RepairStep, Report};
 
 /// Shows and controls the repair of missing copies.
-#[derive(Clone, Debug, clap::Args)]
-pub struct Args {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(Clone, Debug, clap::Subcommand)]
-enum Verb {
+pub enum Verb {
     /// Shows the planned repairs in order, even while repair is paused (admin)
     Plan,
     /// Shows the number of under-replicated chunks and the estimated repair time
@@ -55,9 +49,9 @@ enum Verb {
     WriteOff(WriteOffArgs),
 }
 
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
     let console = &context.console;
-    let (only, action, force, accept_unplanned) = match args.verb {
+    let (only, action, force, accept_unplanned) = match verb {
         Verb::WriteOff(args) => return losses::write_off(context, args).await,
         Verb::Status { files: true } => {
             return losses::print_unreadable(console, &context.connection(None).await?.client).await;

@@ -26,7 +26,7 @@ use crate::transfer::remote::Remote;
 const ENDPOINT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Creates, lists and revokes access keys for programs.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Subcommand)]
 #[command(after_help = "\
 Examples:
   dbfs key create --path /admin/backups --rights write --expires 90d
@@ -37,13 +37,7 @@ Commands use the key in DBFS_ACCESS_KEY_ID and DBFS_SECRET_ACCESS_KEY instead of
 profile, also set DBFS_ENDPOINTS and DBFS_CA. A key never has more rights than its user, and cannot manage users, \
 groups, quotas, keys or servers. Without --path and --rights, it can create, configure and delete its user's buckets \
 through the S3 API.")]
-pub struct Args {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
-#[derive(Clone, Debug, clap::Subcommand)]
-enum Verb {
+pub enum Verb {
     /// Creates an access key, and prints its secret once
     Create(CreateArgs),
     /// Lists access keys, without their secrets
@@ -65,7 +59,7 @@ enum Verb {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-struct CreateArgs {
+pub struct CreateArgs {
     /// A label that `dbfs key list` shows
     #[arg(long, value_parser = parse_name)]
     name: Option<String>,
@@ -95,15 +89,9 @@ struct CreateArgs {
     dry_run: bool,
 }
 
-impl Args {
-    pub(crate) const fn changes_something(&self) -> bool {
-        !matches!(self.verb, Verb::List { .. })
-    }
-}
-
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
     let console = &context.console;
-    match args.verb {
+    match verb {
         Verb::Create(args) => create(context, args).await,
         Verb::List { user } => {
             let keys = context.connection(None).await?.client.keys().list(user.as_deref()).await?;

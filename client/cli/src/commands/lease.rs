@@ -18,14 +18,8 @@ use crate::output::human;
 use crate::transfer::remote::Remote;
 
 /// Lists the mounts, and ends their leases and locks.
-#[derive(Clone, Debug, clap::Args)]
-pub struct Args {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(Clone, Debug, clap::Subcommand)]
-enum Verb {
+pub enum Verb {
     /// Lists your mounts and WebDAV locks, or those of all users for an administrator
     #[command(visible_alias = "ls")]
     List,
@@ -38,12 +32,6 @@ enum Verb {
         #[arg(short = 'n', long)]
         dry_run: bool,
     },
-}
-
-impl Args {
-    pub(crate) const fn changes_something(&self) -> bool {
-        matches!(self.verb, Verb::Break { .. })
-    }
 }
 
 /// The mode of a registration that is a WebDAV lock.
@@ -235,8 +223,8 @@ pub(crate) fn unsaved_lines(console: &Console, rows: &[Row]) -> Vec<String> {
     lines
 }
 
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    match args.verb {
+pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
+    match verb {
         Verb::List => list(context).await,
         Verb::Break { target, dry_run } => break_leases(context, target.trim(), dry_run).await,
     }

@@ -27,7 +27,7 @@ Deletes only versions that no cluster or tier can deliver, also from the history
 ones), and records each in the audit log. A file with one lost chunk is deleted whole, so save its other parts first: `dbfs download --skip-damaged`.
 
 Files on offline nodes are not lost until `dbfs heal start --force` or `dbfs node decommission --force` gives up on them.")]
-pub(super) struct WriteOffArgs {
+pub struct WriteOffArgs {
     /// Only this file, or the files below this directory, also as snapshots have them
     #[arg(default_value = "/")]
     path: String,

@@ -7,7 +7,7 @@ use common::units::{ByteCount, ParseByteCountError, number_or_text};
 
 /// The storage limit of a user or bucket; `None` means unlimited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Quota(pub(crate) Option<ByteCount>);
+pub struct Quota(pub(crate) Option<ByteCount>);
 
 impl fmt::Display for Quota {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -9,14 +9,8 @@ use crate::output::human;
 use client::names::{DiskMoves, Evenness};
 
 /// Shows and controls rebalancing, which moves copies from full disks to emptier ones.
-#[derive(Clone, Debug, clap::Args)]
-pub struct Args {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(Clone, Debug, clap::Subcommand)]
-enum Verb {
+pub enum Verb {
     /// Shows which copies move next, even while rebalancing is paused
     Plan,
     /// Shows how evenly the disks of each cluster are filled
@@ -38,19 +32,13 @@ enum Verb {
     },
 }
 
-impl Args {
-    pub(crate) const fn changes_something(&self) -> bool {
-        matches!(self.verb, Verb::Start { .. } | Verb::Pause { .. } | Verb::Stop { .. })
-    }
-}
-
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
     let console = &context.console;
     let clusters = connection.client.monitoring().status().await?.clusters;
-    let (only, action) = match args.verb {
+    let (only, action) = match verb {
         Verb::Plan | Verb::Status => {
-            let shows_moves = matches!(args.verb, Verb::Plan);
+            let shows_moves = matches!(verb, Verb::Plan);
             return clusters.iter().try_for_each(|cluster| {
                 let found = json!({ "cluster": cluster.name, "balance": cluster.balance });
                 console.item(&found, || {

@@ -27,14 +27,8 @@ const POLL_MAX: Duration = Duration::from_millis(500);
 const RATE_MIN: ByteCount = ByteCount::mib(1);
 
 /// Shows and limits the copying of files between clusters.
-#[derive(Clone, Debug, clap::Args)]
-pub struct Args {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(Clone, Debug, clap::Subcommand)]
-enum Verb {
+pub enum Verb {
     /// Shows the files and bytes that wait for a copy, the age of the oldest, the rate and the ETA (admin)
     Status {
         /// First wait until no file is behind (waiting for a copy)
@@ -53,12 +47,6 @@ enum Verb {
         #[arg(short = 'n', long)]
         dry_run: bool,
     },
-}
-
-impl Args {
-    pub(crate) const fn changes_something(&self) -> bool {
-        matches!(self.verb, Verb::Limit { .. })
-    }
 }
 
 #[derive(Serialize)]
@@ -91,10 +79,10 @@ fn parse_rate(text: &str) -> Result<Quota, String> {
     }
 }
 
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
     let (console, client) = (&context.console, &context.connection(None).await?.client);
     let mut status = client.replication().status().await?;
-    match args.verb {
+    match verb {
         Verb::Status { wait, files } => {
             if wait {
                 status = wait_until(context, client, status, ReplicationStatus::is_caught_up).await?;

@@ -24,14 +24,8 @@ const PAGES_SEARCHED_MAX: usize = 500;
 type Paths = BTreeMap<VersionId, Reference>;
 
 /// Shows and controls scrubbing, the background verification of stored data.
-#[derive(Clone, Debug, clap::Args)]
-pub struct Args {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(Clone, Debug, clap::Subcommand)]
-enum Verb {
+pub enum Verb {
     /// Shows how much data `start` would read on each disk (admin)
     Plan,
     /// Shows how long ago the stored blocks were verified, and lists damaged copies (admin)
@@ -53,11 +47,11 @@ enum Verb {
     },
 }
 
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
     let console = &context.console;
     let clusters = connection.client.monitoring().status().await?.clusters;
-    let (only, action) = match args.verb {
+    let (only, action) = match verb {
         Verb::Plan => return clusters.iter().try_for_each(|cluster| print_plan(console, cluster)),
         Verb::Status => {
             let damage = connection.client.monitoring().damaged_copies().await?;

@@ -33,7 +33,7 @@ const TARGETS_CHECKED_MAX: usize = 64;
 const SHOWN_MAX: usize = 20;
 
 /// Lists, restores and empties the trash.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Subcommand)]
 #[command(after_help = "\
 Examples:
   dbfs trash list                        your own trash, newest first
@@ -47,20 +47,7 @@ Examples:
 A path or pattern can also name something inside a deleted directory. An ID always means the whole item.
 
 If some items cannot be restored, the command restores the others, lists both groups, and exits with status 9.")]
-pub struct Args {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
-impl Args {
-    /// Whether the subcommand changes something.
-    pub(crate) const fn changes_something(&self) -> bool {
-        !matches!(self.verb, Verb::List { .. })
-    }
-}
-
-#[derive(Clone, Debug, clap::Subcommand)]
-enum Verb {
+pub enum Verb {
     /// Lists the trash, newest first
     #[command(visible_alias = "ls")]
     List {
@@ -86,7 +73,7 @@ enum Verb {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-struct RestoreArgs {
+pub struct RestoreArgs {
     /// Paths, quoted patterns, or item IDs from `dbfs trash list`
     #[arg(required = true, value_name = "WHAT")]
     what: Vec<String>,
@@ -98,8 +85,8 @@ struct RestoreArgs {
     dry_run: bool,
 }
 
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    match args.verb {
+pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
+    match verb {
         Verb::List { path, recursive } => {
             let remote = path.as_deref().map(str::parse::<Remote>).transpose()?;
             let profile = remote.as_ref().and_then(|remote| remote.profile.as_deref());

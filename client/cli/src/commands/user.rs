@@ -19,14 +19,8 @@ use client::buckets::UsageBreakdown;
 use client::names::{NewUser, Role, User};
 
 /// Creates, lists, changes and removes users.
-#[derive(Clone, Debug, clap::Args)]
-pub struct Args {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(Clone, Debug, clap::Subcommand)]
-enum Verb {
+pub enum Verb {
     /// Creates a user and the bucket of the same name (admin)
     Add {
         /// The login name
@@ -91,10 +85,10 @@ enum Verb {
     },
 }
 
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
     let client = &connection.client;
-    let user = match args.verb {
+    let user = match verb {
         Verb::Add { name, admin, quota, password_stdin } => {
             let password = secret::new_password(context, &name, password_stdin).await?;
             let role = if admin { Role::Admin } else { Role::User };

@@ -17,7 +17,7 @@ use crate::output::human;
 #[derive(Clone, Debug, Default, clap::Args)]
 #[group(skip)]
 #[command(group(clap::ArgGroup::new("identity").required(true)))]
-pub(super) struct Args {
+pub struct Args {
     /// The user whose account to keep
     #[arg(value_parser = parse_name, required_unless_present = "old_issuer", conflicts_with = "old_issuer")]
     name: Option<String>,

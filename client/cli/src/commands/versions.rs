@@ -21,7 +21,7 @@ use client::snapshots::SnapshotPath;
 use client::versions::{FileVersion, Versioning};
 
 /// Lists, restores and deletes earlier versions of files.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Subcommand)]
 #[command(after_help = "\
 Examples:
   dbfs bucket set admin --versioning on       keep the history of every file in /admin
@@ -31,13 +31,7 @@ Examples:
 
 `dbfs download --version` and `dbfs cp --version` read an earlier version. In a bucket without versioning, replaced \
 and deleted files are in `dbfs trash`.")]
-pub struct Args {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
-#[derive(Clone, Debug, clap::Subcommand)]
-enum Verb {
+pub enum Verb {
     /// Lists the versions of a file, or of all files below a directory, newest first
     #[command(visible_alias = "ls")]
     List {
@@ -52,7 +46,7 @@ enum Verb {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-struct Selection {
+pub struct Selection {
     /// The remote file, which may have been deleted
     path: String,
     /// The version, as `dbfs versions list` shows it
@@ -72,25 +66,19 @@ impl Selection {
     }
 }
 
-impl Args {
-    pub(crate) const fn changes_something(&self) -> bool {
-        !matches!(self.verb, Verb::List { .. })
-    }
-}
-
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    let (Verb::List { path } | Verb::Restore(Selection { path, .. }) | Verb::Delete(Selection { path, .. })) =
-        &args.verb;
-    let remote = if args.changes_something() { Remote::parse_writable(path) } else { path.parse() }?;
+pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
+    let (Verb::List { path } | Verb::Restore(Selection { path, .. }) | Verb::Delete(Selection { path, .. })) = &verb;
+    let is_change = !matches!(verb, Verb::List { .. });
+    let remote = if is_change { Remote::parse_writable(path) } else { path.parse() }?;
     let (console, path) = (&context.console, &remote.path);
     if path.is_root() {
         return Err(Failure::usage("name a bucket, or a path in it").at("/"));
     }
-    if args.changes_something() && (remote.directory || path.components().count() < 2) {
+    if is_change && (remote.directory || path.components().count() < 2) {
         return Err(Failure::usage(format!("{path} is a directory; name one file")).at(path.as_str()));
     }
     let client = context.connection(remote.profile.as_deref()).await?.client;
-    let result = match &args.verb {
+    let result = match &verb {
         Verb::List { .. } => list(console, &client, &remote, context.seams.clock.wall()).await,
         Verb::Restore(selection) => restore(console, &client, path, selection).await,
         Verb::Delete(selection) => delete(console, &client, path, selection).await,

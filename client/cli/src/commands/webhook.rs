@@ -19,14 +19,8 @@ use crate::output::human;
 use crate::secret;
 
 /// Sends the changes of buckets to HTTP servers, as S3 events (admin).
-#[derive(Clone, Debug, clap::Args)]
-pub struct Args {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(Clone, Debug, clap::Subcommand)]
-enum Verb {
+pub enum Verb {
     /// Registers a receiver, and prints its ARN and the secret that signs the requests
     #[command(
         after_help = "Then select the events of a bucket with `aws s3api put-bucket-notification-configuration` \
@@ -56,7 +50,7 @@ or `mc event add`. A rule names the webhook as arn:aws:sqs:::NAME or arn:minio:s
 }
 
 #[derive(Clone, Debug, clap::Args)]
-struct ChangeArgs {
+pub struct ChangeArgs {
     /// The name of the webhook
     #[arg(value_parser = parse_name)]
     name: String,
@@ -66,7 +60,7 @@ struct ChangeArgs {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-struct AddArgs {
+pub struct AddArgs {
     #[command(flatten)]
     change: ChangeArgs,
     /// The http or https URL to which the supernodes post the events
@@ -89,12 +83,6 @@ struct AddArgs {
     /// Replace all settings of an existing webhook. It keeps its waiting events and, without --secret-file, its secret
     #[arg(long)]
     replace: bool,
-}
-
-impl Args {
-    pub(crate) const fn changes_something(&self) -> bool {
-        !matches!(self.verb, Verb::List)
-    }
 }
 
 impl AddArgs {
@@ -129,8 +117,8 @@ fn read_secret(console: &Console, file: &Path) -> Result<String, Failure> {
     Ok(secret.text)
 }
 
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    match args.verb {
+pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
+    match verb {
         Verb::Add(args) => add(context, *args).await,
         Verb::List => list(context).await,
         Verb::Resume { change, discard_backlog } => resume(context, change, discard_backlog).await,

@@ -34,7 +34,7 @@ const NOT_EMPTY_HINT: &str = "use --force to delete its files, history, trash an
 const NAMED_MAX: usize = 20;
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct Args {
+pub struct Args {
     /// The name of the bucket
     name: String,
     /// Permanently delete the bucket's files, history, unfinished multipart uploads, trash and snapshots first

@@ -20,14 +20,8 @@ use crate::output::failure::Failure;
 use options::{BucketOptions, list_settings};
 
 /// Creates, lists, changes and deletes buckets.
-#[derive(Clone, Debug, clap::Args)]
-pub struct Args {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(Clone, Debug, clap::Subcommand)]
-enum Verb {
+pub enum Verb {
     /// Creates a bucket (users may set quota, versioning, trash, links, public, snapshots and changes; admins the rest)
     Create(ConfigureArgs),
     /// Lists all buckets (admin), or those that you can access
@@ -40,7 +34,7 @@ enum Verb {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-struct ConfigureArgs {
+pub struct ConfigureArgs {
     #[command(flatten)]
     bucket: Box<BucketOptions>,
     /// Print what would be done
@@ -48,16 +42,10 @@ struct ConfigureArgs {
     dry_run: bool,
 }
 
-impl Args {
-    pub(crate) const fn changes_something(&self) -> bool {
-        !matches!(self.verb, Verb::List)
-    }
-}
-
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
     let client = &connection.client;
-    match args.verb {
+    match verb {
         Verb::Create(args) => {
             check_name_of("bucket", &args.bucket.name.value).map_err(|why| Failure::of(ErrorCode::BucketName, why))?;
             if args.dry_run {

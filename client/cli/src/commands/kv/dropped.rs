@@ -15,7 +15,7 @@ use crate::output::failure::Failure;
 use crate::output::human;
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct DropArgs {
+pub struct DropArgs {
     /// The name of the store
     #[arg(value_parser = parse_name)]
     store: String,
@@ -28,7 +28,7 @@ pub(super) struct DropArgs {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct RestoreArgs {
+pub struct RestoreArgs {
     /// A store that `dbfs kv list --dropped` shows
     #[arg(value_parser = parse_name)]
     store: String,
@@ -44,7 +44,7 @@ pub(super) struct RestoreArgs {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct PurgeArgs {
+pub struct PurgeArgs {
     /// A store that `dbfs kv list --dropped` shows
     #[arg(value_parser = parse_name)]
     store: String,

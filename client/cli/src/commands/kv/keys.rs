@@ -31,7 +31,7 @@ struct Address {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct PutArgs {
+pub struct PutArgs {
     #[command(flatten)]
     address: Address,
     /// The value, up to 1 MiB, or - to read it from stdin
@@ -52,7 +52,7 @@ pub(super) struct PutArgs {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct GetArgs {
+pub struct GetArgs {
     #[command(flatten)]
     address: Address,
     /// Read from any replica, even without a majority. The value may be outdated
@@ -61,7 +61,7 @@ pub(super) struct GetArgs {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct DeleteArgs {
+pub struct DeleteArgs {
     #[command(flatten)]
     address: Address,
     /// Print what would be deleted
@@ -70,7 +70,7 @@ pub(super) struct DeleteArgs {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct ScanArgs {
+pub struct ScanArgs {
     /// The name of the store
     #[arg(value_parser = parse_name)]
     store: String,
@@ -86,7 +86,7 @@ pub(super) struct ScanArgs {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct IncrementArgs {
+pub struct IncrementArgs {
     #[command(flatten)]
     address: Address,
     /// The integer to add, which may be negative. A missing key counts as 0
@@ -98,7 +98,7 @@ pub(super) struct IncrementArgs {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct ExpireArgs {
+pub struct ExpireArgs {
     #[command(flatten)]
     address: Address,
     /// The time until the key expires, for example 30s or 7d, or `none`

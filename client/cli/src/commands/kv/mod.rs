@@ -12,7 +12,7 @@ use crate::context::Context;
 use crate::output::failure::Failure;
 
 /// Creates key-value stores, and reads and writes their keys.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Subcommand)]
 #[command(after_help = "\
 Examples:
   dbfs kv create sessions
@@ -21,13 +21,7 @@ Examples:
   dbfs key create --kv sessions    # credentials for a Redis client
 
 Grants and access keys for the path /STORE apply to a store. Put -- before a key or value that begins with a hyphen.")]
-pub struct Args {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
-#[derive(Clone, Debug, clap::Subcommand)]
-enum Verb {
+pub enum Verb {
     /// Creates a store (admin), and waits until it is ready
     Create(stores::CreateArgs),
     /// Lists the stores that you can access
@@ -71,14 +65,8 @@ enum Verb {
     Expire(keys::ExpireArgs),
 }
 
-impl Args {
-    pub(crate) const fn changes_something(&self) -> bool {
-        !matches!(self.verb, Verb::List { .. } | Verb::Info { .. } | Verb::Get(_) | Verb::Scan(_))
-    }
-}
-
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    match args.verb {
+pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
+    match verb {
         Verb::Create(args) => stores::create(context, args).await,
         Verb::List { dropped: true } => {
             show::list_dropped(&context.console, &context.connection(None).await?.client.stores().list_dropped().await?)

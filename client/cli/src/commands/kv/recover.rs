@@ -12,7 +12,7 @@ use crate::output::failure::Failure;
 use crate::output::human;
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct RebuildArgs {
+pub struct RebuildArgs {
     /// The name of the store
     #[arg(value_parser = parse_name)]
     store: String,
@@ -22,7 +22,7 @@ pub(super) struct RebuildArgs {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct ResetArgs {
+pub struct ResetArgs {
     /// The name of the store
     #[arg(value_parser = parse_name)]
     store: String,
@@ -32,7 +32,7 @@ pub(super) struct ResetArgs {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct AdoptArgs {
+pub struct AdoptArgs {
     /// A store that `dbfs kv list` shows as unregistered
     #[arg(value_parser = parse_name)]
     store: String,

@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::output::failure::Failure;
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct CreateArgs {
+pub struct CreateArgs {
     /// The name of the store. Stores and buckets share one set of names
     store: String,
     /// The number of shards. It cannot be changed later; default: 1, which lets a transaction use any keys
@@ -41,7 +41,7 @@ pub(super) struct CreateArgs {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct SetArgs {
+pub struct SetArgs {
     /// The name of the store
     #[arg(value_parser = parse_name)]
     store: String,

@@ -95,12 +95,6 @@ pub struct Servers {
     host: Option<String>,
 }
 
-impl Verb {
-    pub(crate) const fn changes_something(&self) -> bool {
-        !matches!(self, Verb::Ls { .. } | Verb::Info { .. })
-    }
-}
-
 pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
     match verb {

@@ -16,7 +16,7 @@ use crate::output::human;
 use crate::transfer::rights;
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct Selection {
+pub struct Selection {
     /// The bucket, or BUCKET@NAME
     bucket: String,
     /// The name of the snapshot; for a new one, by default the time in UTC
@@ -27,7 +27,7 @@ pub(super) struct Selection {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct CreateArgs {
+pub struct CreateArgs {
     #[command(flatten)]
     selection: Selection,
     /// Forbid everyone to delete it until this date in UTC (2027-01-31), or for this long (30d). Needs manage
@@ -36,7 +36,7 @@ pub(super) struct CreateArgs {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct LockArgs {
+pub struct LockArgs {
     #[command(flatten)]
     selection: Selection,
     /// The end of the lock: a date in UTC (2027-01-31), or a duration from now (30d)

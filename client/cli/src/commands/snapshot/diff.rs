@@ -10,7 +10,7 @@ use crate::output::failure::Failure;
 use crate::output::human;
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct Args {
+pub struct Args {
     /// The bucket, or BUCKET@NAME. With /PATH after it, only that file or directory is compared
     bucket: String,
     /// The snapshot to compare from

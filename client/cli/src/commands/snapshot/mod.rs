@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::output::failure::Failure;
 
 /// Creates, lists, compares, restores and deletes snapshots of buckets.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Subcommand)]
 #[command(after_help = "\
 Examples:
   dbfs snapshot create photos monday
@@ -18,13 +18,7 @@ Examples:
   dbfs snapshot diff photos monday                      what has changed since
   dbfs snapshot restore /photos@monday/2026             one directory, as it was
   dbfs bucket set photos --snapshots hourly=24,daily=30")]
-pub struct Args {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
-#[derive(Clone, Debug, clap::Subcommand)]
-enum Verb {
+pub enum Verb {
     /// Captures a whole bucket atomically, without moving data
     Create(change::CreateArgs),
     /// Lists snapshots, oldest first, with the space that only each of them holds
@@ -44,14 +38,8 @@ enum Verb {
     Restore(restore::Args),
 }
 
-impl Args {
-    pub(crate) const fn changes_something(&self) -> bool {
-        !matches!(self.verb, Verb::List { .. } | Verb::Diff(_))
-    }
-}
-
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    match args.verb {
+pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
+    match verb {
         Verb::Create(args) => change::create(context, &args).await,
         Verb::List { bucket } => list::run(context, bucket.as_deref()).await,
         Verb::Lock(args) => change::lock(context, &args).await,

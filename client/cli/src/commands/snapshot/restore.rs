@@ -24,7 +24,7 @@ use crate::transfer::{destination, rights};
 const CONTINUES: &str = "the restore continues on the servers, also after Ctrl-C; the same command waits for it again";
 
 #[derive(Clone, Debug, clap::Args)]
-pub(super) struct Args {
+pub struct Args {
     /// What to restore. Files that were added there since are deleted
     #[arg(value_name = "/BUCKET@NAME[/PATH]")]
     from: String,

@@ -23,14 +23,8 @@ use location::{LocationArgs, ReplicaArgs};
 const POLL_PERIOD: Duration = Duration::from_millis(250);
 
 /// Keeps the chunks of buckets in S3 (admin).
-#[derive(Clone, Debug, clap::Args)]
-pub struct Args {
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(Clone, Debug, clap::Subcommand)]
-enum Verb {
+pub enum Verb {
     /// Registers an S3 bucket as a tier. Then use `dbfs bucket set --tier`
     Add(Box<AddArgs>),
     /// Lists the tiers and their S3 buckets
@@ -85,7 +79,7 @@ restore. It also takes a tier back from another installation."
 }
 
 #[derive(Clone, Debug, clap::Args)]
-struct AddArgs {
+pub struct AddArgs {
     /// The name of the tier
     #[arg(value_parser = parse_name)]
     name: String,
@@ -107,15 +101,9 @@ pub(super) fn parse_name(text: &str) -> Result<String, String> {
     proto::account::check_name_of("tier", &name).map(|()| name)
 }
 
-impl Args {
-    pub(crate) const fn changes_something(&self) -> bool {
-        !matches!(self.verb, Verb::List | Verb::Status { .. })
-    }
-}
-
-pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
+pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
     let (console, client) = (&context.console, &context.connection(None).await?.client);
-    match args.verb {
+    match verb {
         Verb::Add(args) => {
             let AddArgs { name, location, replica, replace, dry_run } = *args;
             let location = replica.add_to(location.load()?)?;
