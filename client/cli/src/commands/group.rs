@@ -119,9 +119,6 @@ async fn change_members(
 }
 
 fn print(console: &Console, groups: &[Group]) -> Result<(), Failure> {
-    if console.is_json() {
-        return groups.iter().try_for_each(|group| console.object(group));
-    }
     let row = |group: &Group| vec![console.name_out(&group.name), console.name_out(&group.members.join(" "))];
-    console.table_with_header(&["GROUP", "MEMBERS"], &groups.iter().map(row).collect::<Vec<_>>(), &[])
+    console.list(&["GROUP", "MEMBERS"], groups, row)
 }

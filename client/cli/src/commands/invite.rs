@@ -95,15 +95,11 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 
 async fn list(context: &Context, client: &Client) -> Result<(), Failure> {
     let invitations = client.machines().open_invitations().await?;
-    if context.console.is_json() {
-        return invitations.iter().try_for_each(|invitation| context.console.object(invitation));
-    }
     let row = |it: &OpenInvitation| {
         let left = common::human::span(Duration::from_millis(it.expires_in_millis));
         vec![it.id.clone(), join_roles(&it.roles, ","), it.cluster.clone(), left]
     };
-    let rows = Vec::from_iter(invitations.iter().map(row));
-    context.console.table_with_header(&["ID", "ROLES", "CLUSTER", "EXPIRES IN"], &rows, &[false; 4])
+    context.console.list(&["ID", "ROLES", "CLUSTER", "EXPIRES IN"], &invitations, row)
 }
 
 fn join_roles(roles: &[ServerRole], separator: &str) -> String {

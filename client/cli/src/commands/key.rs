@@ -95,9 +95,6 @@ pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
         Verb::Create(args) => create(context, args).await,
         Verb::List { user } => {
             let keys = context.connection(None).await?.client.keys().list(user.as_deref()).await?;
-            if console.is_json() {
-                return keys.iter().try_for_each(|key| console.object(key));
-            }
             let row = |key: &AccessKey| {
                 let (path, created) = (console.name_out(key.path.as_str()), human::date(key.created));
                 let (expiry, name) = (expiry(key.expires_in), console.name_out(&key.name));
@@ -105,7 +102,7 @@ pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
                 vec![key.id.clone(), key.user.clone(), path, key.rights.to_string(), created, used, expiry, name]
             };
             let header = ["ID", "USER", "PATH", "RIGHTS", "CREATED (UTC)", "LAST USED", "EXPIRY", "NAME"];
-            console.table_with_header(&header, &keys.iter().map(row).collect::<Vec<_>>(), &[])
+            console.list(&header, &keys, row)
         }
         Verb::Revoke { id, dry_run } => {
             let client = context.connection(None).await?.client;

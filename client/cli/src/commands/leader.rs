@@ -28,14 +28,14 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             return Err(Failure::of(ErrorCode::NoLeader, format!("cluster {wanted} has no leader")));
         }
     }
-    let console = &context.console;
-    if console.is_json() {
-        return groups.iter().try_for_each(|group| console.object(group));
-    }
-    let row = |group: GroupState| {
-        let leader = group.leader.unwrap_or_else(|| "none".to_owned());
-        vec![group.name, leader, group.leader_control.unwrap_or_default(), format!("term {}", group.term)]
+    let row = |group: &GroupState| {
+        let leader = group.leader.clone().unwrap_or_else(|| "none".to_owned());
+        vec![
+            group.name.clone(),
+            leader,
+            group.leader_control.clone().unwrap_or_default(),
+            format!("term {}", group.term),
+        ]
     };
-    let rows: Vec<Vec<String>> = groups.into_iter().map(row).collect();
-    console.table_with_header(&["GROUP", "LEADER", "ADDRESS", "TERM"], &rows, &[])
+    context.console.list(&["GROUP", "LEADER", "ADDRESS", "TERM"], &groups, row)
 }

@@ -201,9 +201,6 @@ async fn list(context: &Context, path: Option<&str>, user: Option<&str>) -> Resu
         console.note("other users have links to paths that you manage; `dbfs share list /` shows them too");
     }
     shares.retain(|share| share.expires_in_millis > 0);
-    if console.is_json() {
-        return shares.iter().try_for_each(|share| console.object(share));
-    }
     let row = |share: &Share| {
         let allows = match share.max_downloads {
             _ if share.upload => "uploads".to_owned(),
@@ -214,7 +211,7 @@ async fn list(context: &Context, path: Option<&str>, user: Option<&str>) -> Resu
         vec![share.id.clone(), share.user.clone(), console.name_out(&share.path), allows, time_left(share)]
     };
     let header = ["ID", "USER", "PATH", "ALLOWS", "EXPIRES IN"];
-    console.table_with_header(&header, &shares.iter().map(row).collect::<Vec<_>>(), &[])
+    console.list(&header, &shares, row)
 }
 
 /// Whether the caller may revoke more than their `own` links. Returns false if the servers cannot tell.

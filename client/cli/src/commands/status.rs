@@ -175,30 +175,17 @@ fn lines(console: &Console, report: &Report, expiring: &[String]) -> Vec<String>
         lines.push(String::new());
         lines.extend(space::lines(console, status));
     }
-    let overlay = super::cluster_links::status_lines(console, report);
-    if !overlay.is_empty() {
-        lines.extend([String::new(), console.paint_out(Colour::Bold, "overlay")]);
-        lines.extend(overlay);
-    }
-    if !report.tiers.is_empty() {
-        lines.extend([String::new(), console.paint_out(Colour::Bold, "tiers")]);
-        lines.extend(super::tier::status_lines(console, &report.tiers, "  "));
-    }
-    if !report.webhooks.is_empty() {
-        lines.extend([String::new(), console.paint_out(Colour::Bold, "webhooks")]);
-        lines.extend(super::webhook::status_lines(console, &report.webhooks, "  "));
-    }
-    if !report.erasure.is_empty() {
-        lines.extend([String::new(), console.paint_out(Colour::Bold, "erasure coding")]);
-        lines.extend(report.erasure.iter().map(|status| format!("  {}", super::erasure::summarize(status))));
-    }
-    if !report.stores.is_empty() || report.dropped_stores > 0 {
-        lines.extend([String::new(), console.paint_out(Colour::Bold, "key-value stores")]);
-        lines.extend(kv::show::status_lines(console, &report.stores, report.dropped_stores));
-    }
-    if !report.gateways.is_empty() {
-        lines.extend([String::new(), console.paint_out(Colour::Bold, "gateways")]);
-        lines.extend(gateway_lines(console, &report.gateways, has_admin_details(report)));
+    let sections = [
+        ("overlay", super::cluster_links::status_lines(console, report)),
+        ("tiers", super::tier::status_lines(console, &report.tiers, "  ")),
+        ("webhooks", super::webhook::status_lines(console, &report.webhooks, "  ")),
+        ("erasure coding", report.erasure.iter().map(|it| format!("  {}", super::erasure::summarize(it))).collect()),
+        ("key-value stores", kv::show::status_lines(console, &report.stores, report.dropped_stores)),
+        ("gateways", gateway_lines(console, &report.gateways, has_admin_details(report))),
+    ];
+    for (title, body) in sections.into_iter().filter(|(_, body)| !body.is_empty()) {
+        lines.extend([String::new(), console.paint_out(Colour::Bold, title)]);
+        lines.extend(body);
     }
     if let Some(status) = &report.replication
         && (status.replicated_buckets > 0 || !status.draining.is_empty())

@@ -231,6 +231,19 @@ impl Console {
         self.format_table(header, rows, right).iter().try_for_each(|line| self.line(line))
     }
 
+    /// Prints one JSON object for each item, or a table with one `row` for each.
+    pub(crate) fn list<T: Serialize>(
+        &self,
+        header: &[&str],
+        items: &[T],
+        row: impl Fn(&T) -> Vec<String>,
+    ) -> Result<(), Failure> {
+        if self.json {
+            return items.iter().try_for_each(|item| self.object(item));
+        }
+        self.table_with_header(header, &Vec::from_iter(items.iter().map(row)), &[])
+    }
+
     /// Formats rows in aligned columns. Adds the `header` row only if stdout is a terminal and there are rows, so that
     /// scripts never have to skip it.
     pub fn format_table(&self, header: &[&str], rows: &[Vec<String>], right: &[bool]) -> Vec<String> {

@@ -8,9 +8,6 @@ use crate::output::failure::Failure;
 use crate::output::human;
 
 pub(super) fn list(console: &Console, stores: &[StoreInfo]) -> Result<(), Failure> {
-    if console.is_json() {
-        return stores.iter().try_for_each(|store| console.object(store));
-    }
     let row = |store: &StoreInfo| {
         vec![
             console.name_out(&store.name),
@@ -23,13 +20,10 @@ pub(super) fn list(console: &Console, stores: &[StoreInfo]) -> Result<(), Failur
         ]
     };
     let header = ["STORE", "STATE", "LAYOUT", "KEYS", "USED", "OWNER", "CLUSTER"];
-    console.table_with_header(&header, &stores.iter().map(row).collect::<Vec<_>>(), &[])
+    console.list(&header, stores, row)
 }
 
 pub(super) fn list_dropped(console: &Console, stores: &[DroppedStore]) -> Result<(), Failure> {
-    if console.is_json() {
-        return stores.iter().try_for_each(|store| console.object(store));
-    }
     let row = |dropped: &DroppedStore| {
         let store = &dropped.store;
         let due = dropped.due_in.map(|left| format!("purged in {}", human::span(left)));
@@ -45,7 +39,7 @@ pub(super) fn list_dropped(console: &Console, stores: &[DroppedStore]) -> Result
         ]
     };
     let header = ["STORE", "ID", "STATE", "KEYS", "USED", "OWNER", "DROPPED", "DUE"];
-    console.table_with_header(&header, &stores.iter().map(row).collect::<Vec<_>>(), &[])
+    console.list(&header, stores, row)
 }
 
 /// Prints a store without its shards.

@@ -139,14 +139,11 @@ fn warn(console: &Console, warnings: &[String]) {
 }
 
 fn list(console: &Console, tiers: &[TierStatus]) -> Result<(), Failure> {
-    if console.is_json() {
-        return tiers.iter().try_for_each(|tier| console.object(tier));
-    }
     let row = |tier: &TierStatus| {
         let replica = tier.replica_url.as_deref().unwrap_or("-");
         vec![tier.name.clone(), tier.buckets.to_string(), human::plain(&tier.url), human::plain(replica)]
     };
-    console.table_with_header(&["TIER", "BUCKETS", "URL", "REPLICA"], &Vec::from_iter(tiers.iter().map(row)), &[])
+    console.list(&["TIER", "BUCKETS", "URL", "REPLICA"], tiers, row)
 }
 
 async fn status(context: &Context, client: &Client, name: Option<&str>, wait: bool) -> Result<(), Failure> {
