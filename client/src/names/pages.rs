@@ -97,6 +97,16 @@ impl<T> Pages<T> {
         }
         Ok(all)
     }
+
+    /// Returns the first entry that `matches`, without reading the rest of the listing.
+    pub async fn find(mut self, matches: impl Fn(&T) -> bool) -> Result<Option<T>, Error> {
+        while let Some(page) = self.next_page().await? {
+            if let Some(found) = page.into_iter().find(&matches) {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
+    }
 }
 
 impl<T> std::fmt::Debug for Pages<T> {

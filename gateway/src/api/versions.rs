@@ -79,11 +79,8 @@ pub(super) async fn restore_version(
 }
 
 async fn find_newest_content(caller: &Caller, path: &RemotePath) -> Result<VersionId, Problem> {
-    let mut pages = caller.versions().list(path, None);
-    while let Some(page) = pages.next_page().await? {
-        if let Some(found) = page.iter().find(|listed| !listed.delete_marker) {
-            return Ok(found.version);
-        }
+    if let Some(found) = caller.versions().list(path, None).find(|listed| !listed.delete_marker).await? {
+        return Ok(found.version);
     }
     Err(Problem::not_found(format!("the history has no version of {path}"))
         .hint("versions that exceed the bucket's history limits move to the trash, unless it is off"))

@@ -148,14 +148,16 @@ async fn restore(console: &Console, client: &Client, path: &RemotePath, selectio
             }
             found => found.map(|found| (version, found.latest, found.size))?,
         },
-        None => match find_newest(client, path, |version| !version.latest && !version.delete_marker).await? {
-            Some(found) if found.lost => {
-                let failure = Failure::from(client::Error::content_lost(path));
-                return Err(failure.hint("name another version; `dbfs versions list` shows which are lost"));
+        None => {
+            match client.versions().list(path, None).find(|version| !version.latest && !version.delete_marker).await? {
+                Some(found) if found.lost => {
+                    let failure = Failure::from(client::Error::content_lost(path));
+                    return Err(failure.hint("name another version; `dbfs versions list` shows which are lost"));
+                }
+                Some(found) => (found.version, false, found.size),
+                None => return Err(not_found(client, path, format!("{path} has no earlier version")).await),
             }
-            Some(found) => (found.version, false, found.size),
-            None => return Err(not_found(client, path, format!("{path} has no earlier version")).await),
-        },
+        }
     };
     let ((restored, is_current, size), name) = (source, console.name_out(path.as_str()));
     let forecast = match is_current {
@@ -220,25 +222,10 @@ fn print_planned(console: &Console, verb: &str, path: &RemotePath, version: Vers
 }
 
 async fn find(client: &Client, path: &RemotePath, version: VersionId) -> Result<FileVersion, Failure> {
-    match find_newest(client, path, |listed| listed.version == version).await? {
+    match client.versions().list(path, None).find(|listed| listed.version == version).await? {
         Some(found) => Ok(found),
         None => Err(not_found(client, path, format!("{path} has no version {version}")).await),
     }
-}
-
-/// The newest version of `path` for which `matches` returns true.
-async fn find_newest(
-    client: &Client,
-    path: &RemotePath,
-    matches: impl Fn(&FileVersion) -> bool,
-) -> Result<Option<FileVersion>, Failure> {
-    let mut pages = client.versions().list(path, None);
-    while let Some(page) = pages.next_page().await? {
-        if let Some(found) = page.into_iter().find(&matches) {
-            return Ok(Some(found));
-        }
-    }
-    Ok(None)
 }
 
 /// A failure whose hint says where the bucket keeps earlier versions.

@@ -9,7 +9,7 @@ use client::Client;
 use client::buckets::{BucketConfig, BucketDetails};
 use client::names::{DeleteOptions, ListOptions};
 use client::snapshots::{SnapshotList, SnapshotSchedule};
-use client::versions::{FileVersion, HistorySettings, Versioning};
+use client::versions::{HistorySettings, Versioning};
 use common::error::Kind;
 use common::path::RemotePath;
 use common::time::WallTime;
@@ -138,7 +138,7 @@ async fn delete_snapshots(client: &Client, bucket: &str, schedule: SnapshotSched
 }
 
 async fn is_empty(client: &Client, bucket: &RemotePath, has_history: bool) -> Result<bool, Failure> {
-    if has_history && find_version(client, bucket, |_| true).await?.is_some() {
+    if has_history && client.versions().list_below(bucket, None).find(|_| true).await?.is_some() {
         return Ok(false);
     }
     let first = client.list(bucket, ListOptions::default()).next_page().await?;
@@ -174,23 +174,9 @@ pub async fn purge(
     Ok(())
 }
 
-async fn find_version(
-    client: &Client,
-    bucket: &RemotePath,
-    matches: impl Fn(&FileVersion) -> bool,
-) -> Result<Option<FileVersion>, client::Error> {
-    let mut pages = client.versions().list_below(bucket, None);
-    while let Some(page) = pages.next_page().await? {
-        if let Some(found) = page.into_iter().find(&matches) {
-            return Ok(Some(found));
-        }
-    }
-    Ok(None)
-}
-
 /// Fails if object lock protects a version in `bucket`.
 async fn check_unlocked(client: &Client, bucket: &RemotePath, now: WallTime) -> Result<(), Failure> {
-    let Some(locked) = find_version(client, bucket, |version| version.is_locked(now)).await? else {
+    let Some(locked) = client.versions().list_below(bucket, None).find(|version| version.is_locked(now)).await? else {
         return Ok(());
     };
     let reason = match locked.retention {
