@@ -94,8 +94,7 @@ impl Backups<'_> {
 
     /// The name and the number of shards of each key-value store.
     pub async fn stores_to_back_up(self) -> Result<Vec<(String, u32)>, Error> {
-        let spec = CallSpec::leader("backup", self.0.0.supernodes());
-        let stores = self.0.0.ask(spec, ListStoresRequest::default()).await?.stores;
+        let stores = self.0.ask_leader("backup", ListStoresRequest::default()).await?.stores;
         Ok(stores.into_iter().filter_map(|store| store.definition).map(|store| (store.name, store.shards)).collect())
     }
 }

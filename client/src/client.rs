@@ -246,6 +246,15 @@ impl Client {
         self.0.ask(CallSpec::any(call, self.0.supernodes()), message)
     }
 
+    /// Sends a request that needs no idempotency key to the supernodes' leader.
+    pub(crate) fn ask_leader<Q: Rpc>(
+        &self,
+        call: &'static str,
+        message: Q,
+    ) -> impl Future<Output = Result<Q::Reply, Error>> {
+        self.0.ask(CallSpec::leader(call, self.0.supernodes()), message)
+    }
+
     /// Sends a change to the leader of the supernodes, with a new idempotency key.
     pub(crate) fn change<Q: Rpc>(
         &self,

@@ -74,8 +74,8 @@ impl<'a> Mounts<'a> {
             let mut mounts = Vec::new();
             let mut page_token = String::new();
             loop {
-                let spec = CallSpec::leader("list mounts", self.0.0.supernodes());
-                let page = self.0.0.ask(spec, wire::ListMountsRequest { page_token, ..Default::default() }).await?;
+                let request = wire::ListMountsRequest { page_token, ..Default::default() };
+                let page = self.0.ask_leader("list mounts", request).await?;
                 mounts.extend(page.mounts);
                 page_token = page.next_page_token;
                 if page_token.is_empty() {
@@ -92,7 +92,7 @@ impl<'a> Mounts<'a> {
 
     /// Asks for a delegation.
     pub fn delegate(self, request: wire::DelegateRequest) -> Reply<'a, wire::DelegateReply> {
-        Box::pin(self.0.0.ask(CallSpec::leader("delegate", self.0.0.supernodes()), request))
+        Box::pin(self.0.ask_leader("delegate", request))
     }
 
     /// Renews the delegations of a mount, and waits for a recall. `trust` is the period that the last reply has named.
@@ -107,8 +107,7 @@ impl<'a> Mounts<'a> {
 
     /// Lowers or ends delegations.
     pub fn return_delegations(self, request: wire::ReturnDelegationsRequest) -> Reply<'a, ()> {
-        let spec = CallSpec::leader("return delegations", self.0.0.supernodes());
-        Box::pin(async move { self.0.0.ask(spec, request).await.map(drop) })
+        Box::pin(async move { self.0.ask_leader("return delegations", request).await.map(drop) })
     }
 
     /// How long a call may have to wait for another mount's delegation. Zero unless a call is waiting for one now.

@@ -183,8 +183,7 @@ impl Tiers<'_> {
     /// # Errors
     /// `Denied`.
     pub async fn list(self) -> Result<Vec<TierStatus>, Error> {
-        let spec = CallSpec::leader("list tiers", self.0.0.supernodes());
-        let reply = self.0.0.ask(spec, wire::ListTiersRequest {}).await?;
+        let reply = self.0.ask_leader("list tiers", wire::ListTiersRequest {}).await?;
         Ok(reply.tiers.into_iter().map(TierStatus::from).collect())
     }
 
@@ -203,7 +202,7 @@ impl Tiers<'_> {
     /// # Errors
     /// `Denied`, `NotFound`, `Invalid` if backups are copied to the tier, `Conflict` if it is read-only.
     pub async fn remove(self, name: &str, dry_run: bool) -> Result<(), Error> {
-        self.change_tiers(Change::Remove(name.to_owned()), dry_run).await
+        self.request_tier_change(Change::Remove(name.to_owned()), dry_run).await.map(drop)
     }
 
     /// Orders the clusters to read all objects of a tier. The result appears in [`TierStatus::verification`].
@@ -211,7 +210,7 @@ impl Tiers<'_> {
     /// # Errors
     /// `Denied`, `NotFound`.
     pub async fn verify(self, name: &str) -> Result<(), Error> {
-        self.change_tiers(Change::Verify(name.to_owned()), false).await
+        self.request_tier_change(Change::Verify(name.to_owned()), false).await.map(drop)
     }
 
     /// Lets a restored or recovered installation write to a tier, and delete the objects that none of its files uses.
@@ -230,10 +229,6 @@ impl Tiers<'_> {
             foreign_writes,
             unexamined_objects,
         }))
-    }
-
-    async fn change_tiers(self, change: Change, dry_run: bool) -> Result<(), Error> {
-        self.request_tier_change(change, dry_run).await.map(drop)
     }
 
     async fn request_tier_change(self, change: Change, dry_run: bool) -> Result<wire::ChangeTiersReply, Error> {

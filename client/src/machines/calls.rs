@@ -45,10 +45,7 @@ impl Machines<'_> {
     }
 
     async fn get_authority(self, with_keys: bool) -> Result<wire::Authority, Error> {
-        self.0
-            .0
-            .ask(CallSpec::leader("read the CA", self.0.0.supernodes()), wire::GetAuthorityRequest { with_keys })
-            .await
+        self.0.ask_leader("read the CA", wire::GetAuthorityRequest { with_keys }).await
     }
 
     /// Admin: allows one machine to join within `expires_in`, which is 1 second to 30 days.
@@ -74,8 +71,7 @@ impl Machines<'_> {
     /// # Errors
     /// `Denied`.
     pub async fn open_invitations(self) -> Result<Vec<OpenInvitation>, Error> {
-        let spec = CallSpec::leader("list invitations", self.0.0.supernodes());
-        let reply = self.0.0.ask(spec, wire::ListInvitationsRequest {}).await?;
+        let reply = self.0.ask_leader("list invitations", wire::ListInvitationsRequest {}).await?;
         Ok(reply.invitations.into_iter().map(OpenInvitation::from).collect())
     }
 
@@ -117,8 +113,7 @@ impl Machines<'_> {
         report: &CheckIn,
         configuration: Option<wire::Configuration>,
     ) -> Result<CheckedIn, Error> {
-        let spec = CallSpec::leader("check in", self.0.0.supernodes());
-        let reply = self.0.0.ask(spec, wire::CheckInRequest { configuration, ..report.into() }).await?;
+        let reply = self.0.ask_leader("check in", wire::CheckInRequest { configuration, ..report.into() }).await?;
         let membership = reply.membership.filter(|_| reply.chains.len() == report.certificates.len());
         Ok(CheckedIn {
             membership: membership.ok_or_else(|| Error::protocol("an incomplete reply to a check-in"))?.into(),
@@ -134,7 +129,7 @@ impl Machines<'_> {
     /// `E_MACHINE_UNKNOWN`; `Denied` unless the machine has the supernode role.
     pub async fn log_in(self, key: &MachineKey) -> Result<Login, Error> {
         let request = wire::LoginMachineRequest { key: Some(key.into()) };
-        self.0.adopt_login(self.0.0.ask(CallSpec::leader("login", self.0.0.supernodes()), request).await?)
+        self.0.adopt_login(self.0.ask_leader("login", request).await?)
     }
 
     /// Admin: invalidates a machine's key and ends its login. Its members stay in their groups.

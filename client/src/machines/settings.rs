@@ -10,7 +10,6 @@ use proto::machines::v1 as wire;
 use crate::error::Error;
 use crate::handles::Machines;
 use crate::model::{GroupState, Replication};
-use crate::routing::CallSpec;
 
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(2);
 
@@ -20,7 +19,7 @@ impl Machines<'_> {
     /// # Errors
     /// `Denied`.
     pub async fn shared_settings(self) -> Result<wire::GetSettingsReply, Error> {
-        self.0.0.ask(CallSpec::leader("read the settings", self.0.0.supernodes()), wire::GetSettingsRequest {}).await
+        self.0.ask_leader("read the settings", wire::GetSettingsRequest {}).await
     }
 
     /// Admin: stores a setting, or with `None` removes it. The machines then apply it one at a time. The value is not

@@ -9,7 +9,6 @@ use utoipa::ToSchema;
 use crate::error::Error;
 use crate::handles::Connection;
 use crate::json;
-use crate::routing::CallSpec;
 
 /// A gateway, as of its last heartbeat. The load figures are 0 for users who are not administrators.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
@@ -77,7 +76,6 @@ impl Connection<'_> {
     /// # Errors
     /// `Denied` without a valid token.
     pub async fn gateway_url(self) -> Result<Option<String>, Error> {
-        let spec = CallSpec::leader("find a gateway", self.0.0.supernodes());
-        Ok(self.0.0.ask(spec, wire::LocateRequest {}).await?.url)
+        Ok(self.0.ask_leader("find a gateway", wire::LocateRequest {}).await?.url)
     }
 }

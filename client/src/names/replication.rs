@@ -38,8 +38,7 @@ impl Replication<'_> {
     /// # Errors
     /// `Denied`.
     pub async fn status(self) -> Result<ReplicationStatus, Error> {
-        let spec = CallSpec::leader("replication status", self.0.0.supernodes());
-        Ok(self.0.0.ask(spec, wire::GetReplicationRequest {}).await?.into())
+        Ok(self.0.ask_leader("replication status", wire::GetReplicationRequest {}).await?.into())
     }
 
     /// Admin: lists the versions that are not fully replicated or are lost, in order of version.
