@@ -257,16 +257,16 @@ mod tests {
         }
     }
 
+    fn add(store: &Store, name: &str, user: &str) {
+        store.update(|all| drop(all.profiles.insert(name.to_owned(), profile(user)))).unwrap();
+    }
+
     #[test]
     fn profiles_are_private_and_persistent() {
         let directory = tempfile::tempdir().unwrap();
         let store = store(directory.path());
         assert_eq!(store.load().unwrap(), Profiles::default());
-        store
-            .update(|all| {
-                all.profiles.insert("local".to_owned(), profile("admin"));
-            })
-            .unwrap();
+        add(&store, "local", "admin");
         let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!(mode(&store.path()), 0o600);
         assert_eq!(mode(&store.directory), 0o700);
@@ -287,11 +287,7 @@ mod tests {
         // The first link has no target yet.
         std::os::unix::fs::symlink("../../kept/real.json", store.path()).unwrap();
         for user in ["a", "b"] {
-            store
-                .update(|all| {
-                    all.profiles.insert(user.to_owned(), profile(user));
-                })
-                .unwrap();
+            add(&store, user, user);
             assert!(std::fs::symlink_metadata(store.path()).unwrap().is_symlink());
             assert!(kept.join("real.json").exists());
         }
@@ -309,13 +305,7 @@ mod tests {
         std::thread::scope(|scope| {
             for at in 0..8 {
                 let store = store.clone();
-                scope.spawn(move || {
-                    store
-                        .update(|all| {
-                            all.profiles.insert(format!("p{at}"), profile("u"));
-                        })
-                        .unwrap();
-                });
+                scope.spawn(move || add(&store, &format!("p{at}"), "u"));
             }
         });
         assert_eq!(store.load().unwrap().profiles.len(), 8);

@@ -122,6 +122,7 @@ mod tests {
 
     use super::*;
     use crate::health::fixture::installation;
+    use crate::health::machines::tests::assert_one_problem;
 
     /// Each letter of `hosts` is the host of one node. The first `voters` nodes vote.
     fn report(hosts: &str, voters: u32, voters_configured: Option<u32>) -> Report {
@@ -136,26 +137,20 @@ mod tests {
         report
     }
 
-    #[track_caller]
-    fn assert_problem(report: &Report, health: Health, words: &str) {
-        let [problem] = &report.problems()[..] else { panic!("{:?}", report.problems()) };
-        assert!(problem.health == health && format!("{problem:?}").contains(words), "{problem:?}");
-    }
-
     #[test]
     fn avoidable_majority_is_reported_with_its_cause() {
         for hosts in ["aaaaa", "aabab", "abcaa"] {
             assert_eq!(report(hosts, 3, Some(0)).problems(), []);
         }
         let mut uneven = report("aabc", 3, Some(0));
-        assert_problem(&uneven, Health::Degraded, "2 of the 3 voters of cluster alpha are on host a");
+        assert_one_problem(&uneven, Health::Degraded, "2 of the 3 voters of cluster alpha are on host a");
         for node in &mut uneven.clusters[0].nodes {
             std::mem::swap(&mut node.member.host, &mut node.member.zone);
         }
-        assert_problem(&uneven, Health::Degraded, "are in zone a");
+        assert_one_problem(&uneven, Health::Degraded, "are in zone a");
         uneven.clusters[0].nodes[3].member.vote_policy = VotePolicy::Excluded;
-        assert_problem(&uneven, Health::Healthy, "undrain");
-        assert_problem(&report("aaabc", 5, Some(5)), Health::Healthy, "set `voters` to 3");
+        assert_one_problem(&uneven, Health::Healthy, "undrain");
+        assert_one_problem(&report("aaabc", 5, Some(5)), Health::Healthy, "set `voters` to 3");
     }
 
     #[test]
@@ -163,7 +158,7 @@ mod tests {
         for (hosts, configured, cause) in [("abcd", 0, "fewer than 5"), ("abcaa", 0, "3 of 5"), ("abcde", 3, "fixes")] {
             let mut report = report(hosts, 3, Some(configured));
             report.safety.get_mut("alpha").unwrap().promises_two_failures = true;
-            assert_problem(&report, Health::Healthy, cause);
+            assert_one_problem(&report, Health::Healthy, cause);
         }
         assert!(report("abcdef", 3, Some(0)).erasure_warnings([Code::new(4, 2).unwrap()]).is_empty());
     }

@@ -52,7 +52,7 @@ pub(crate) fn stop(report: &mut Report, index: usize) {
 }
 
 #[track_caller]
-fn assert_one_problem(report: &Report, health: Health, words: &str) {
+pub(crate) fn assert_one_problem(report: &Report, health: Health, words: &str) {
     let [problem] = &report.problems()[..] else { panic!("{:?}", report.problems()) };
     assert!(problem.health == health && format!("{problem:?}").contains(words), "{problem:?}");
 }

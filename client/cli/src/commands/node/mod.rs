@@ -229,7 +229,7 @@ async fn drain(
         None => format_changes(&plan),
     });
     if dry_run {
-        return found.print_planned(context);
+        return context.console.print_planned(found.name());
     }
     let done = match &found.disk {
         Some(_) => "drained: it may be removed",
@@ -268,7 +268,7 @@ async fn decommission(
         .map_or_else(|| format_changes(&plan), |cluster| describe_data_loss(cluster, &found.node));
     context.console.message(&effects);
     if dry_run {
-        return found.print_planned(context);
+        return context.console.print_planned(found.name());
     }
     let name = context.console.name(found.name());
     context.confirm(format!("Retire {} permanently?", found.describe(&name))).await?;

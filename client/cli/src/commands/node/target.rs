@@ -162,7 +162,7 @@ impl NodeTarget {
         let plan = self.send_order(connection, order, true).await?;
         context.console.message(&format_changes(&plan));
         if dry_run {
-            return self.print_planned(context);
+            return context.console.print_planned(self.name());
         }
         self.send_order(connection, order, false).await?;
         self.report(context, done)
@@ -173,10 +173,6 @@ impl NodeTarget {
         let disk = self.disk.as_ref().map(|disk| &disk.path);
         let json = json!({ "node": self.name(), "disk": disk, "cluster": self.group, "done": done });
         console.answer(&json, || format!("{} is {done}", self.describe(&console.name_out(self.name()))))
-    }
-
-    pub(super) fn print_planned(&self, context: &Context) -> Result<(), Failure> {
-        context.console.print_planned(self.name())
     }
 }
 
