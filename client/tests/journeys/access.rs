@@ -6,7 +6,6 @@ use client::access::{KeyCredentials, Rights};
 use client::upload::{Source, UploadOptions};
 use client::{Client, Error};
 use common::error::Kind;
-use proto::error::RpcError;
 use proto::names::v1::CreateUserRequest;
 
 use crate::fake::Fake;
@@ -14,10 +13,6 @@ use crate::fake::access::SECRET;
 use crate::fake::world::Fault;
 use crate::path;
 use crate::user::User;
-
-fn deny(fake: &Fake, call: &'static str, code: &str) {
-    fake.world.inject(call, Fault::Refuse(RpcError::new(Kind::Denied, code, "as the test asked")));
-}
 
 async fn key_client(fake: &Fake) -> Client {
     let (client, credentials) = (Client::connect(fake.settings()).await.unwrap(), KeyCredentials::new("id", SECRET));
@@ -31,13 +26,13 @@ async fn rejected_token_of_a_key_is_renewed_once_for_concurrent_calls() {
     let fake = Fake::start(1, 3).await;
     let client = key_client(&fake).await;
     for (code, logins) in [("E_UNAUTHENTICATED", 2), ("E_TOKEN_REVOKED", 3)] {
-        deny(&fake, "whoami", code);
-        deny(&fake, "list users", code);
+        fake.world.refuse("whoami", Kind::Denied, code);
+        fake.world.refuse("list users", Kind::Denied, code);
         tokio::try_join!(client.users().whoami(), client.users().list()).unwrap();
         assert_eq!(fake.world.count("key login"), logins);
     }
     client.login("me", "secret").await.unwrap();
-    deny(&fake, "whoami", "E_TOKEN_REVOKED");
+    fake.world.refuse("whoami", Kind::Denied, "E_TOKEN_REVOKED");
     assert_eq!(
         client.users().whoami().await.unwrap_err().code(),
         "E_TOKEN_REVOKED",
@@ -51,10 +46,10 @@ async fn upload_with_a_revoked_key_fails_definitely_unless_a_seal_was_sent() {
         let fake = Fake::start(1, 3).await;
         let client = key_client(&fake).await;
         for _ in 0..2 {
-            deny(&fake, call, "E_TICKET_REVOKED");
+            fake.world.refuse(call, Kind::Denied, "E_TICKET_REVOKED");
         }
-        deny(&fake, "abort upload", "E_TOKEN_REVOKED");
-        deny(&fake, "key login", "E_LOGIN");
+        fake.world.refuse("abort upload", Kind::Denied, "E_TOKEN_REVOKED");
+        fake.world.refuse("key login", Kind::Denied, "E_LOGIN");
         let error = client.upload(Source::bytes(vec![1]), &path("/me/f"), UploadOptions::default()).await.unwrap_err();
         assert_eq!(matches!(error, Error::UploadFailed { .. }), is_definite, "{error:?}");
     }

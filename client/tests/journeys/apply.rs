@@ -3,11 +3,9 @@
 use std::os::unix::fs::PermissionsExt;
 
 use common::error::Kind;
-use proto::error::RpcError;
 use proto::names::v1::UserRole;
 use serde_json::json;
 
-use crate::fake::world::Fault;
 use crate::user::User;
 
 const FILE: &str = "\
@@ -139,7 +137,7 @@ async fn apply_after_a_partial_failure_makes_the_remaining_changes() {
     secret(&user, "ada.password", b"good enough\n");
     let file = user.write("installation.yaml", FILE.as_bytes());
     // Fails the run after it has created the user, but before it has disabled the user.
-    user.fake.world.inject("enable user", Fault::Refuse(RpcError::new(Kind::Full, "E_NO_SPACE", "no space")));
+    user.fake.world.refuse("enable user", Kind::Full, "E_NO_SPACE");
     let ended = user.dbfs(&["apply", "-f", &file]).await;
     ended.fails(9, "E_PARTIAL");
     assert_eq!(ended.result.unwrap_err().sides.unwrap().not_done, ["user ada"]);

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use client::Client;
 use client::download::{DownloadOptions, Sink};
-use client::upload::{Source, UploadOptions};
 use common::time::Clock;
 use dbfs_tests::{Firewall, eventually};
 
 use crate::fake::Fake;
-use crate::{content, path};
+use crate::{content, path, store};
 
 async fn client_behind(fake: &Fake, firewall: &Firewall) -> Client {
     let mut settings = fake.settings();
@@ -21,9 +20,8 @@ async fn client_behind(fake: &Fake, firewall: &Firewall) -> Client {
 
 /// Uploads one small chunk. Its primary is the first node that the client does not avoid.
 async fn upload(client: &Client, to: &str) {
-    let to = path(to);
-    let upload = client.upload(Source::bytes(content(40_000, 1)), &to, UploadOptions::default());
-    Clock::real().timeout(Duration::from_secs(60), upload).await.expect("the upload to end").unwrap();
+    let bytes = content(40_000, 1);
+    Clock::real().timeout(Duration::from_secs(60), store(client, to, &bytes)).await.expect("the upload to end");
 }
 
 #[tokio::test]

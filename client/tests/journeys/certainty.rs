@@ -3,45 +3,26 @@
 
 use std::time::Duration;
 
-use client::upload::{Checkpoint, OnInterrupt, ResumeState, Source, UploadOptions, UploadReceipt};
+use client::upload::{OnInterrupt, ResumeState, Source, UploadOptions};
 use client::{Client, Error};
 use common::error::Kind;
-use proto::error::RpcError;
 
 use crate::fake::Fake;
 use crate::fake::data::PutFault;
 use crate::fake::world::Fault;
-use crate::{content, digest, path};
-
-const CHUNK: usize = 2 << 20;
-
-async fn put(client: &Client, bytes: &[u8], options: UploadOptions) -> Result<UploadReceipt, Error> {
-    client.upload(Source::bytes(bytes.to_vec()), &path("/me/f"), options).await
-}
-
-fn broken() -> Fault {
-    Fault::Refuse(RpcError::new(Kind::Fatal, "E_BROKEN", "it is broken"))
-}
+use crate::{CHUNK, content, digest, path, put, until};
 
 /// Interrupts an upload after some chunks were acknowledged, and returns its resume state.
 async fn interrupt_upload(fake: &Fake, client: &Client, bytes: &[u8]) -> ResumeState {
     let options = UploadOptions { on_interrupt: OnInterrupt::Keep, ..UploadOptions::default() };
     let (stop, checkpoint) = (options.shutdown.clone(), options.checkpoint.clone());
-    let slow = |span| {
-        for node in &fake.nodes {
-            *node.slowness.lock() = span;
-        }
-    };
-    slow(Duration::from_millis(30));
-    let known = |checkpoint: &Checkpoint| checkpoint.current().map_or(0, |state| state.receipts.len());
+    fake.set_slowness(Duration::from_millis(30));
     let (ended, ()) = tokio::join!(put(client, bytes, options), async {
-        while known(&checkpoint) < 3 {
-            tokio::task::yield_now().await;
-        }
+        until(|| checkpoint.current().is_some_and(|state| state.receipts.len() >= 3)).await;
         stop.trigger();
     });
     assert!(matches!(ended, Err(Error::UploadInterrupted { .. })), "{ended:?}");
-    slow(Duration::ZERO);
+    fake.set_slowness(Duration::ZERO);
     checkpoint.current().unwrap()
 }
 
@@ -49,10 +30,9 @@ async fn interrupt_upload(fake: &Fake, client: &Client, bytes: &[u8]) -> ResumeS
 #[tokio::test]
 async fn receipt_that_does_not_match_the_plan_is_not_used() {
     for length in [1000, CHUNK] {
-        for lie in [|| PutFault::OneCopy, || PutFault::OtherIndex] {
-            let fake = Fake::start(1, 3).await;
-            let client = fake.client().await;
-            fake.nodes[0].put_faults.lock().push_back(lie());
+        for lie in [PutFault::OneCopy, PutFault::OtherIndex] {
+            let (fake, client) = Fake::start_with_client(3).await;
+            fake.nodes[0].put_faults.lock().push_back(lie);
             let bytes = content(length, 1);
             let receipt = put(&client, &bytes, UploadOptions::default()).await.unwrap();
             assert_eq!(receipt.digest, digest(&bytes));
@@ -64,10 +44,9 @@ async fn receipt_that_does_not_match_the_plan_is_not_used() {
 
 #[tokio::test]
 async fn abort_that_leaves_the_upload_open_is_outcome_unknown() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     fake.world.state().aborts_in_vain = true;
-    fake.world.inject("seal", broken());
+    fake.world.refuse("seal", Kind::Fatal, "E_BROKEN");
     let error = put(&client, b"x", UploadOptions::default()).await.unwrap_err();
     assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error:?}");
 }
@@ -77,7 +56,6 @@ async fn abort_that_leaves_the_upload_open_is_outcome_unknown() {
 #[tokio::test]
 async fn timeout_with_caller_key_is_outcome_unknown() {
     let fake = Fake::start(1, 3).await;
-    fake.allow_unused_faults();
     let mut settings = fake.settings();
     settings.limits.give_up_after = Duration::from_millis(300);
     let client = fake.client_with(settings.clone()).await;
@@ -86,9 +64,7 @@ async fn timeout_with_caller_key_is_outcome_unknown() {
     // Simulates a new process that gives up soon, although its login counts as progress.
     settings.limits.patient_give_up_after = settings.limits.give_up_after;
     let client = fake.client_with(settings).await;
-    for _ in 0..100 {
-        fake.world.inject("open upload", Fault::LoseAnswer);
-    }
+    fake.fail_calls("open upload", &Fault::LoseAnswer);
     let error = put(&client, b"x", options).await.unwrap_err();
     assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error:?}");
 }
@@ -97,12 +73,10 @@ async fn timeout_with_caller_key_is_outcome_unknown() {
 /// A missing permission is a definite failure: the servers report that error only if no upload has that key.
 #[tokio::test]
 async fn ended_login_with_caller_key_is_outcome_unknown() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     for (code, is_certain) in [("E_TOKEN_REVOKED", false), ("E_UNAUTHENTICATED", false), ("E_DENIED", true)] {
         let options = UploadOptions { key: Some(client.upload_key().await.unwrap()), ..UploadOptions::default() };
-        let refusal = RpcError::new(Kind::Denied, code, "as the test asked");
-        fake.world.inject("open upload", Fault::Refuse(refusal));
+        fake.world.refuse("open upload", Kind::Denied, code);
         let error = put(&client, b"x", options).await.unwrap_err();
         assert_eq!(matches!(error, Error::UploadFailed { .. }), is_certain, "{error:?}");
         assert_eq!(matches!(error, Error::OutcomeUnknown { .. }), !is_certain, "{error:?}");
@@ -112,11 +86,9 @@ async fn ended_login_with_caller_key_is_outcome_unknown() {
 /// If the login is refused, the client cannot know whether the interrupted upload will still be published.
 #[tokio::test]
 async fn forget_upload_fails_with_a_revoked_token() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let state = interrupt_upload(&fake, &client, &content(12 * CHUNK, 13)).await;
-    let refusal = RpcError::new(Kind::Denied, "E_TOKEN_REVOKED", "as the test asked");
-    fake.world.inject("open upload", Fault::Refuse(refusal));
+    fake.world.refuse("open upload", Kind::Denied, "E_TOKEN_REVOKED");
     let error = client.uploads().forget(&state).await.unwrap_err();
     assert_eq!(error.code(), "E_TOKEN_REVOKED", "{error:?}");
     client.uploads().forget(&state).await.unwrap();
@@ -125,8 +97,7 @@ async fn forget_upload_fails_with_a_revoked_token() {
 /// An earlier call published the upload, and a later call can still learn that outcome.
 #[tokio::test]
 async fn interrupted_retry_of_a_published_upload_is_reported_as_interrupted() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let key = Some(client.upload_key().await.unwrap());
     put(&client, b"x", UploadOptions { key, ..UploadOptions::default() }).await.unwrap();
     let options = UploadOptions { key, on_interrupt: OnInterrupt::Keep, ..UploadOptions::default() };
@@ -144,23 +115,20 @@ async fn interrupted_retry_of_a_published_upload_is_reported_as_interrupted() {
 /// While aborting its upload, a failed run finds that an earlier run with the same key published different bytes.
 #[tokio::test]
 async fn key_published_with_other_content_is_not_resumable() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let options = || UploadOptions { on_interrupt: OnInterrupt::Keep, ..UploadOptions::default() };
     let first = options();
     let (stop, checkpoint) = (first.shutdown.clone(), first.checkpoint.clone());
     // The upload is sealed, but stays unpublished until `publish_after_asked` is reset.
     fake.world.state().publish_after_asked = 1_000_000;
     let (ended, ()) = tokio::join!(put(&client, b"one", first), async {
-        while fake.world.count("get outcome") == 0 {
-            tokio::task::yield_now().await;
-        }
+        fake.world.wait_for("get outcome", 1).await;
         stop.trigger();
     });
     ended.unwrap_err();
     fake.world.state().publish_after_asked = 0;
     fake.world.inject("seal", Fault::LoseAnswer);
-    fake.world.inject("seal", broken());
+    fake.world.refuse("seal", Kind::Fatal, "E_BROKEN");
     let second = UploadOptions { key: Some(checkpoint.current().unwrap().key), ..options() };
     let error = put(&client, b"two", second).await.unwrap_err();
     assert_eq!(error.code(), "E_NOT_RESUMABLE", "{error:?}");
@@ -170,8 +138,7 @@ async fn key_published_with_other_content_is_not_resumable() {
 /// Receipts are valid only for the upload that they were issued for.
 #[tokio::test]
 async fn receipts_of_another_session_are_not_used() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let bytes = content(12 * CHUNK, 13);
     let mut state = interrupt_upload(&fake, &client, &bytes).await;
     // Simulates servers that were reinstalled and do not know the key.
@@ -184,8 +151,7 @@ async fn receipts_of_another_session_are_not_used() {
 /// Chunks uploaded by an earlier process count as stored only while their copies exist.
 #[tokio::test]
 async fn chunks_of_an_earlier_run_that_are_lost_are_sent_again() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let bytes = content(12 * CHUNK, 13);
     let state = interrupt_upload(&fake, &client, &bytes).await;
     fake.world.state().wipe_before_seal.push_back(vec![0]);

@@ -109,8 +109,7 @@ async fn skip_damaged_reports_the_missing_ranges() {
     let user = User::new().await;
     let source = user.write("a", &content(5 << 20, 1));
     user.dbfs(&["upload", &source, "/me/a"]).await.succeeds();
-    let lost = user.fake.world.state().files["/me/a"].receipts[1].statement.attempt;
-    user.fake.nodes.iter().for_each(|node| drop(node.take_chunk(lost)));
+    user.fake.lose_chunk("/me/a", 1);
     let to = user.local("b");
     user.dbfs(&["download", "/me/a", &to]).await.fails(5, "E_CHUNK_NOT_READABLE");
     let ended = user.dbfs(&["download", "--skip-damaged", "/me/a", &to]).await;

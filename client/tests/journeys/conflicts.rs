@@ -3,9 +3,7 @@
 use std::path::Path;
 
 use common::error::Kind;
-use proto::error::RpcError;
 
-use crate::fake::world::Fault;
 use crate::user::User;
 
 async fn with_tree() -> User {
@@ -49,8 +47,7 @@ async fn one_blocked_source_does_not_stop_a_recursive_upload() {
     let user = with_tree().await;
     let (blocked, free) = (user.write("other/d", b"1"), user.write("other/new", b"2"));
     // The fake does not distinguish files from directories, so the test scripts the refusal to replace the directory.
-    let refusal = RpcError::new(Kind::Conflict, "E_IS_A_DIRECTORY", "a directory");
-    user.fake.world.inject("open upload", Fault::Refuse(refusal));
+    user.fake.world.refuse("open upload", Kind::Conflict, "E_IS_A_DIRECTORY");
     let ended = user.dbfs(&["upload", "-r", "-j", "1", &blocked, &free, "/me/t/"]).await;
     ended.fails(9, "E_PARTIAL");
     assert!(ended.result.unwrap_err().hint.starts_with("move or delete"));

@@ -37,7 +37,7 @@ async fn source_that_fails_after_its_first_chunks_is_not_published_or_deleted() 
     let ended = user.dbfs(&["mv", "/me/d/large", "/you/"]).await;
     assert!(ended.result.is_err(), "{ended:?}");
     set_digest(digest(&content(LARGE, 1)));
-    user.fake.nodes.iter().for_each(|node| *node.get_fault.lock() = Some(GetFault::FlipByte));
+    user.fake.set_get_fault(Some(GetFault::FlipByte));
     user.dbfs(&["mv", "/me/d/large", "/you/"]).await.fails(8, "E_CHUNK_NOT_READABLE");
     assert_eq!(files(&user), ["/me/d/large"]);
     assert_eq!(user.fake.world.count("delete"), 0);

@@ -7,18 +7,16 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use client::download::{ByteRange, DownloadOptions, Sink};
-use client::upload::Source;
 use client::{Client, Error};
 use common::error::Kind;
 use common::task;
 use common::time::Clock;
+use common::units::ByteCount;
 use dbfs_tests::eventually;
 
 use crate::fake::Fake;
 use crate::fake::data::GetFault;
-use crate::{content, digest, path};
-
-const CHUNK: usize = 2 << 20;
+use crate::{CHUNK, content, digest, path, store, until};
 
 /// A writer that stores the bytes in memory.
 #[derive(Clone, Default)]
@@ -50,10 +48,9 @@ impl MemoryWriter {
 }
 
 async fn with_file(nodes: usize, length: usize) -> (Fake, Client, Vec<u8>) {
-    let fake = Fake::start(1, nodes).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(nodes).await;
     let bytes = content(length, 21);
-    client.upload(Source::bytes(bytes.clone()), &path("/me/f"), Default::default()).await.unwrap();
+    store(&client, "/me/f", &bytes).await;
     (fake, client, bytes)
 }
 
@@ -212,11 +209,9 @@ async fn a_node_that_is_gone_is_asked_last() {
 #[tokio::test]
 async fn hung_node_does_not_block_reads() {
     let fake = Fake::start(1, 3).await;
-    let mut settings = fake.settings();
-    settings.limits.data_stall_timeout = Duration::from_secs(3600);
-    let client = fake.client_with(settings).await;
+    let client = fake.client_with_limits(|limits| limits.data_stall_timeout = Duration::from_secs(3600)).await;
     let bytes = content(12 * CHUNK, 23);
-    client.upload(Source::bytes(bytes.clone()), &path("/me/f"), Default::default()).await.unwrap();
+    store(&client, "/me/f", &bytes).await;
     let read = async || {
         let memory = MemoryWriter::default();
         let file = path("/me/f");
@@ -252,7 +247,7 @@ async fn cluster_is_found_after_its_addresses_change() {
         let client = fake.client_with(settings.clone()).await;
         fake.world.state().old_addresses = 1;
         if upload {
-            client.upload(Source::bytes(bytes.clone()), &path("/me/g"), Default::default()).await.unwrap();
+            store(&client, "/me/g", &bytes).await;
         } else {
             let memory = MemoryWriter::default();
             client.download(&path("/me/f"), memory.sink(), DownloadOptions::default()).await.unwrap();
@@ -266,9 +261,7 @@ async fn expired_grants_are_renewed() {
     let (fake, client, bytes) = with_file(3, 4 * CHUNK).await;
     let world = Arc::clone(&fake.world);
     let expire = task::spawn(async move {
-        while world.count("get manifest") < 2 {
-            tokio::task::yield_now().await;
-        }
+        world.wait_for("get manifest", 2).await;
         let mut state = world.state();
         state.grants_valid_from = state.grant_number + 1;
     });
@@ -283,22 +276,14 @@ async fn expired_grants_are_renewed() {
 #[tokio::test]
 async fn nodes_that_do_not_know_the_leaders_key_yet_are_waited_for() {
     let (fake, client, bytes) = with_file(2, CHUNK).await;
-    let set = |fault| {
-        for node in &fake.nodes {
-            *node.get_fault.lock() = fault;
-        }
-    };
-    set(Some(GetFault::KeyUnknown));
+    fake.set_get_fault(Some(GetFault::KeyUnknown));
     let memory = MemoryWriter::default();
     let file = path("/me/f");
     let download = client.download(&file, memory.sink(), DownloadOptions::default());
     let heard = async {
         // Waits until the client has retried beyond the point at which it gives up on corrupt copies.
-        let asked = || fake.nodes.iter().map(|node| node.gets.load(Ordering::SeqCst)).sum::<usize>();
-        while asked() < 12 {
-            tokio::task::yield_now().await;
-        }
-        set(None);
+        until(|| fake.total(|node| &node.gets) >= 12).await;
+        fake.set_get_fault(None);
     };
     let (report, ()) = tokio::join!(download, heard);
     assert!(memory.take() == bytes);
@@ -308,9 +293,7 @@ async fn nodes_that_do_not_know_the_leaders_key_yet_are_waited_for() {
 #[tokio::test]
 async fn download_with_only_corrupt_copies_leaves_the_target_unchanged() {
     let (fake, client, _) = with_file(3, 3 * CHUNK).await;
-    for node in &fake.nodes {
-        *node.get_fault.lock() = Some(GetFault::FlipByte);
-    }
+    fake.set_get_fault(Some(GetFault::FlipByte));
     let target = fake.directory.path().join("got");
     std::fs::write(&target, b"before").unwrap();
     let error = client.download(&path("/me/f"), Sink::file(&target), DownloadOptions::default()).await.unwrap_err();
@@ -318,9 +301,7 @@ async fn download_with_only_corrupt_copies_leaves_the_target_unchanged() {
     assert_eq!(error.kind(), Kind::Corrupt);
     assert_eq!(std::fs::read(&target).unwrap(), b"before");
     // The writing task may still be running.
-    while names_in(&fake) != ["got"] {
-        tokio::task::yield_now().await;
-    }
+    until(|| names_in(&fake) == ["got"]).await;
 }
 
 #[tokio::test]
@@ -333,8 +314,7 @@ async fn intact_parts_of_a_damaged_file_are_stored_beside_the_target() {
     assert!(report.damaged.is_none() && std::fs::read(&target).unwrap() == bytes, "nothing is missing");
     std::fs::write(&target, b"before").unwrap();
     for index in [1, 5] {
-        let lost = fake.world.state().files["/me/f"].receipts[index].statement.attempt;
-        fake.nodes.iter().for_each(|node| drop(node.take_chunk(lost)));
+        fake.lose_chunk("/me/f", index);
     }
     let report = client.download(&path("/me/f"), Sink::file(&target), skip()).await.unwrap();
     let damaged = report.damaged.unwrap();
@@ -351,7 +331,7 @@ async fn intact_parts_of_a_damaged_file_are_stored_beside_the_target() {
     names.sort();
     assert_eq!(names, ["got", "got.damaged"]);
     // Bytes with valid block checksums but a wrong chunk digest are not stored.
-    fake.nodes.iter().for_each(|node| *node.get_fault.lock() = Some(GetFault::OtherContent));
+    fake.set_get_fault(Some(GetFault::OtherContent));
     let options = DownloadOptions { range: Some(ByteRange::Between(0, chunk - 1)), ..skip() };
     let report = client.download(&path("/me/f"), Sink::file(&target), options).await.unwrap();
     assert_eq!(report.damaged.unwrap().missing.len(), 1);
@@ -405,9 +385,7 @@ async fn only_blocks_that_no_copy_has_are_skipped() {
 #[tokio::test]
 async fn wrong_content_on_every_copy_fails_the_download() {
     let (fake, client, _) = with_file(3, 2 * CHUNK).await;
-    for node in &fake.nodes {
-        *node.get_fault.lock() = Some(GetFault::OtherContent);
-    }
+    fake.set_get_fault(Some(GetFault::OtherContent));
     let target = fake.directory.path().join("got");
     let to_file = client.download(&path("/me/f"), Sink::file(&target), DownloadOptions::default()).await;
     assert_eq!(to_file.unwrap_err().kind(), Kind::Corrupt);
@@ -434,11 +412,9 @@ impl tokio::io::AsyncWrite for StuckWriter {
 #[tokio::test]
 async fn prefetch_for_a_slow_reader_stays_within_the_window() {
     let fake = Fake::start(1, 3).await;
-    let mut settings = fake.settings();
-    settings.limits.download_window_bytes_max = common::units::ByteCount::new(2 * CHUNK as u64);
-    let client = fake.client_with(settings).await;
-    let source = Source::bytes(content(40 * CHUNK, 22));
-    client.upload(source, &path("/me/f"), Default::default()).await.unwrap();
+    let client =
+        fake.client_with_limits(|limits| limits.download_window_bytes_max = ByteCount::new(2 * CHUNK as u64)).await;
+    store(&client, "/me/f", &content(40 * CHUNK, 22)).await;
     let options = DownloadOptions::default();
     let (progress, stop) = (options.progress.clone(), options.shutdown.clone());
     let task = task::spawn(async move { client.download(&path("/me/f"), Sink::writer(StuckWriter), options).await });
@@ -457,15 +433,12 @@ async fn interrupted_download_resumes_from_its_part_file() {
     let target = fake.directory.path().join("got");
     let resume = || DownloadOptions { resume: true, ..DownloadOptions::default() };
     // At first, no copy of chunk 8 can be read.
-    let hidden = fake.world.state().files["/me/f"].receipts[8].statement.attempt;
-    let taken: Vec<_> = fake.nodes.iter().map(|node| node.take_chunk(hidden)).collect();
+    fake.lose_chunk("/me/f", 8);
     let error = client.download(&path("/me/f"), Sink::file(&target), resume()).await.unwrap_err();
     assert!(matches!(error, Error::ChunkNotReadable { index: 8, .. }), "{error:?}");
     assert_eq!(names_in(&fake).len(), 1);
     assert!(!target.exists());
-    for (node, content) in fake.nodes.iter().zip(taken) {
-        node.restore_chunk(hidden, content);
-    }
+    fake.restore_lost_chunks();
     let moved = AtomicUsize::new(0);
     let options = resume();
     let progress = options.progress.clone();
@@ -484,17 +457,14 @@ async fn stale_data_in_a_part_file_is_not_reused() {
     let (fake, client, mut bytes) = with_file(3, 4 * CHUNK).await;
     let target = fake.directory.path().join("got");
     let resume = || DownloadOptions { resume: true, ..DownloadOptions::default() };
-    let hidden = fake.world.state().files["/me/f"].receipts[3].statement.attempt;
-    for node in &fake.nodes {
-        node.take_chunk(hidden);
-    }
+    fake.lose_chunk("/me/f", 3);
     client.download(&path("/me/f"), Sink::file(&target), resume()).await.unwrap_err();
     assert_eq!(names_in(&fake).len(), 1);
     // Changes every chunk except the first.
     for at in 1..4 {
         bytes[at * CHUNK + 7] ^= 1;
     }
-    client.upload(Source::bytes(bytes.clone()), &path("/me/g"), Default::default()).await.unwrap();
+    store(&client, "/me/g", &bytes).await;
     let report = client.download(&path("/me/g"), Sink::file(&target), resume()).await.unwrap();
     assert!(report.resumed.get() <= CHUNK as u64, "{report:?}");
     assert!(report.digest_verified && std::fs::read(&target).unwrap() == bytes);
@@ -504,10 +474,9 @@ async fn stale_data_in_a_part_file_is_not_reused() {
 /// An unwritten part file reads as zeros. The client must not read these zeros or mistake them for downloaded content.
 #[tokio::test]
 async fn new_part_file_is_not_mistaken_for_downloaded_zeros() {
-    let fake = Fake::start(1, 2).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(2).await;
     let bytes = vec![0; 3 * CHUNK];
-    client.upload(Source::bytes(bytes.clone()), &path("/me/f"), Default::default()).await.unwrap();
+    store(&client, "/me/f", &bytes).await;
     let target = fake.directory.path().join("got");
     let options = DownloadOptions { resume: true, ..DownloadOptions::default() };
     let report = client.download(&path("/me/f"), Sink::file(&target), options).await.unwrap();

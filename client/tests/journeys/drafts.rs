@@ -3,18 +3,14 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use client::upload::{Draft, DraftChunk, DraftOptions, DraftOutcome, Source, UploadReceipt};
+use client::upload::{Draft, DraftChunk, DraftOptions, DraftOutcome, UploadReceipt};
 use client::{Client, Error};
 use common::error::Kind;
 use dbfs_tests::eventually;
-use proto::error::RpcError;
 use proto::names::v1::UploadState;
 
 use crate::fake::Fake;
-use crate::fake::world::Fault;
-use crate::{content, digest, path};
-
-const CHUNK: usize = 2 << 20;
+use crate::{CHUNK, content, digest, path};
 
 async fn open(client: &Client) -> Draft {
     client.open_draft(&path("/me/f"), DraftOptions::default()).await.unwrap()
@@ -39,7 +35,7 @@ async fn draft_keeps_the_untouched_chunks_of_its_base() {
     let fake = Fake::start(1, 2).await;
     fake.world.state().shares_chunks = true;
     let (client, mut file) = (fake.client().await, content(3 * CHUNK + 9, 1));
-    client.upload(Source::bytes(file.clone()), &path("/me/f"), Default::default()).await.unwrap();
+    crate::store(&client, "/me/f", &file).await;
     let base = client.open_reader(&path("/me/f"), None).await.unwrap();
     fake.world.state().plan_requests.clear();
     let mut options = DraftOptions::default();
@@ -71,7 +67,7 @@ async fn chunks_are_stored_repeatedly_and_survive_a_failed_finish() {
     fake.world.state().wipe_before_seal.push_back(vec![0]);
     assert_eq!(draft.finish(size, &chunks, None).await.unwrap(), DraftOutcome::Need(vec![0, 1]));
     chunks.extend([store(&draft, &file, 0).await, store(&draft, &file, 1).await]);
-    fake.world.inject("seal", Fault::Refuse(RpcError::new(Kind::Fatal, "E_DISK_FAILED", "as the test asked")));
+    fake.world.refuse("seal", Kind::Fatal, "E_DISK_FAILED");
     let error = draft.finish(size, &chunks, None).await.unwrap_err();
     assert!(!matches!(error, Error::UploadFailed { .. }) && !draft.is_over(), "{error:?}");
     for _ in 0..2 {

@@ -4,14 +4,13 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use bytes::Bytes;
 use client::download::{ByteRange, DownloadOptions, DownloadReport, Sink};
-use client::upload::Source;
 use client::{Client, Error};
 use dbfs_tests::eventually;
 use proto::erasure::{Code, Layout};
 
 use crate::fake::Fake;
-use crate::fake::data::{GetFault, StoredContent};
-use crate::{content, path};
+use crate::fake::data::GetFault;
+use crate::{content, path, store};
 
 const MIB: usize = 1 << 20;
 /// A chunk of two rows, and one with small fragments.
@@ -28,7 +27,7 @@ impl Coded {
         let (fake, code, bytes) = (Fake::start(1, 7).await, Code::new(4, 2).unwrap(), content(length, 5));
         fake.world.state().chunk_bytes = 8 << 20;
         let client = fake.client().await;
-        client.upload(Source::bytes(bytes.clone()), &path("/me/f"), Default::default()).await.unwrap();
+        store(&client, "/me/f", &bytes).await;
         let placed = client.files().placement(&path("/me/f"), None).await.unwrap().chunks;
         for (placed, chunk) in placed.iter().zip(bytes.chunks(8 * MIB)) {
             let mut rows = Vec::new();
@@ -40,9 +39,9 @@ impl Coded {
             }
             for (number, fragment) in code.fragments(placed.attempt).enumerate() {
                 let cells: Vec<&[u8]> = rows.iter().map(|row| &row[number][..]).collect();
-                fake.nodes[number].restore_chunk(fragment.id(), Some(StoredContent::Bytes(cells.concat().into())));
+                fake.nodes[number].add_chunk(fragment.id(), cells.concat().into());
             }
-            fake.nodes[6].restore_chunk(placed.attempt, Some(StoredContent::Bytes(chunk.to_vec().into())));
+            fake.nodes[6].add_chunk(placed.attempt, chunk.to_vec().into());
         }
         fake.world.state().code = Some(code);
         Self { client: fake.client().await, fake, bytes }

@@ -36,8 +36,13 @@ mod upload;
 mod user;
 mod versions;
 
+use client::upload::{Source, UploadOptions, UploadReceipt};
+use client::{Client, Error};
 use common::ids::Digest;
 use common::path::RemotePath;
+
+/// The size of a chunk, unless a test sets another.
+const CHUNK: usize = 2 << 20;
 
 fn path(text: &str) -> RemotePath {
     text.parse().unwrap()
@@ -53,4 +58,21 @@ fn content(length: usize, seed: u64) -> Vec<u8> {
 
 fn digest(bytes: &[u8]) -> Digest {
     Digest::new(*blake3::hash(bytes).as_bytes())
+}
+
+/// Uploads `bytes` to `/me/f`.
+async fn put(client: &Client, bytes: &[u8], options: UploadOptions) -> Result<UploadReceipt, Error> {
+    client.upload(Source::bytes(bytes.to_vec()), &path("/me/f"), options).await
+}
+
+/// Uploads `bytes` to `to`, which must succeed.
+async fn store(client: &Client, to: &str, bytes: &[u8]) -> UploadReceipt {
+    client.upload(Source::bytes(bytes.to_vec()), &path(to), UploadOptions::default()).await.unwrap()
+}
+
+/// Checks `condition` whenever the other tasks have had a turn. Unlike `eventually`, it thus sees brief states.
+async fn until(condition: impl Fn() -> bool) {
+    while !condition() {
+        tokio::task::yield_now().await;
+    }
 }

@@ -83,10 +83,8 @@ async fn large_transfers() {
     assert_peak_memory("an upload of a stream", 224 << 20);
     // Simulates a lost node: two thirds of the chunks are read back and sent again.
     fake.world.state().wipe_before_seal.push_back(vec![0]);
-    for node in &fake.nodes {
-        // The chunks are read faster than they are sent.
-        *node.slowness.lock() = Duration::from_millis(20);
-    }
+    // The chunks are read faster than they are sent.
+    fake.set_slowness(Duration::from_millis(20));
     upload(Source::stream(Zeros(SIZE))).await;
     assert!(fake.world.count("locate chunk") >= 3);
     // The limit allows for two chunks plus the frames being read back from the copies. A third chunk would exceed it.

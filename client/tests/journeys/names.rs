@@ -16,12 +16,11 @@ use proto::names::v1::SetRepairRequest;
 
 use crate::fake::Fake;
 use crate::fake::world::Fault;
-use crate::{content, path};
+use crate::{content, path, store};
 
 async fn upload_files(fake: &Fake, client: &Client, names: &[&str]) {
     for name in names {
-        let source = client::upload::Source::bytes(content(10, 1));
-        client.upload(source, &path(name), Default::default()).await.unwrap();
+        store(client, name, &content(10, 1)).await;
     }
     fake.world.state().calls.clear();
 }
@@ -122,7 +121,6 @@ async fn calls_to_a_group_without_a_quorum_share_one_deadline() {
     ];
     for fault in faults {
         let fake = Fake::start(1, 3).await;
-        fake.allow_unused_faults();
         let mut settings = fake.settings();
         settings.limits.give_up_after = Duration::from_millis(1_000);
         // The silent supernodes still accept connections.
@@ -131,9 +129,7 @@ async fn calls_to_a_group_without_a_quorum_share_one_deadline() {
         settings.seams.clock = time.clock();
         let client = without_delay(&time, fake.client_with(settings)).await;
         for call in ["whoami", "stat", "list users"] {
-            for _ in 0..40 {
-                fake.world.inject(call, fault.clone());
-            }
+            fake.fail_calls(call, &fault);
         }
         let step = Duration::from_millis(100);
         assert!(with_advancing_clock(&time, step, client.users().whoami()).await.unwrap_err().kind().is_passing());
@@ -152,8 +148,7 @@ async fn calls_to_a_group_without_a_quorum_share_one_deadline() {
 
 #[tokio::test]
 async fn refusals_keep_code_hint_and_request() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let mut refusal = RpcError::new(Kind::Denied, "E_DENIED", "not for you").hint("ask somebody");
     refusal.request_id = "r-1".to_owned();
     fake.world.inject("stat", Fault::Refuse(refusal));
@@ -166,8 +161,7 @@ async fn refusals_keep_code_hint_and_request() {
 
 #[tokio::test]
 async fn busy_server_is_retried_after_its_requested_delay() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let wait = Duration::from_millis(300);
     let busy = RpcError::new(Kind::Busy, "E_BUSY", "later").retry_after(wait);
     fake.world.inject("whoami", Fault::Refuse(busy));
@@ -179,8 +173,7 @@ async fn busy_server_is_retried_after_its_requested_delay() {
 
 #[tokio::test]
 async fn listings_come_page_by_page() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     upload_files(&fake, &client, &["/me/a", "/me/b", "/me/c", "/me/d", "/me/e"]).await;
     let mut pages = client.list(&path("/me"), ListOptions::default());
     assert_eq!(pages.next_page().await.unwrap().unwrap().len(), 2);
@@ -194,8 +187,7 @@ async fn listings_come_page_by_page() {
 
 #[tokio::test]
 async fn a_delete_whose_answer_was_lost_is_done_once() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     upload_files(&fake, &client, &["/me/a"]).await;
     fake.world.inject("delete", Fault::LoseAnswer);
     let deleted = client.delete(&path("/me/a"), DeleteOptions::default()).await.unwrap();
@@ -206,8 +198,7 @@ async fn a_delete_whose_answer_was_lost_is_done_once() {
 
 #[tokio::test]
 async fn retried_delete_spares_a_newer_version() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     upload_files(&fake, &client, &["/me/a"]).await;
     fake.world.inject("delete", Fault::LoseAnswer);
     // Another client stores a new file between the lost attempt and the retry.
@@ -215,11 +206,8 @@ async fn retried_delete_spares_a_newer_version() {
     let other = client.clone();
     let world = std::sync::Arc::clone(&fake.world);
     let writer = task::spawn(async move {
-        while world.count("delete") < 2 {
-            tokio::task::yield_now().await;
-        }
-        let source = client::upload::Source::bytes(content(20, 2));
-        other.upload(source, &path("/me/a"), Default::default()).await.unwrap();
+        world.wait_for("delete", 2).await;
+        store(&other, "/me/a", &content(20, 2)).await;
     });
     let outcome = client.delete(&path("/me/a"), DeleteOptions::default()).await;
     writer.await.unwrap();
@@ -229,8 +217,7 @@ async fn retried_delete_spares_a_newer_version() {
 
 #[tokio::test]
 async fn a_rename_whose_answer_was_lost_succeeds() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     upload_files(&fake, &client, &["/me/a"]).await;
     fake.world.inject("rename", Fault::LoseAnswer);
     let entry = client.rename(&path("/me/a"), &path("/me/b"), false).await.unwrap();
@@ -242,8 +229,7 @@ async fn a_rename_whose_answer_was_lost_succeeds() {
 /// An existing file is deleted or replaced only if the caller allows it.
 #[tokio::test]
 async fn delete_and_rename_pass_their_conditions_to_the_server() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     upload_files(&fake, &client, &["/me/a", "/me/b"]).await;
     let options = DeleteOptions { if_version: Some(common::ids::VersionId::new(7)), ..DeleteOptions::default() };
     let stale = client.delete(&path("/me/a"), options).await.unwrap_err();
@@ -258,8 +244,7 @@ async fn delete_and_rename_pass_their_conditions_to_the_server() {
 
 #[tokio::test]
 async fn every_change_whose_answer_was_lost_is_done_once() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     upload_files(&fake, &client, &["/me/a"]).await;
     let calls = [
         "make directory",
@@ -300,16 +285,14 @@ async fn every_change_whose_answer_was_lost_is_done_once() {
 
 #[tokio::test]
 async fn client_returns_the_user_list_and_status() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     assert_eq!(client.users().list().await.unwrap()[0].name, "me");
     assert_eq!(client.monitoring().status().await.unwrap().names.leader.as_deref(), Some("supernode-1"));
 }
 
 #[tokio::test]
 async fn lists_of_users_and_buckets_include_every_page() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let user = NewUser { name: "you".to_owned(), password: "a long secret".to_owned(), role: Role::User, quota: None };
     client.users().add(user).await.unwrap();
     let users = client.users().list().await.unwrap();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::Client;
 use client::download::{ByteRange, DownloadOptions, DownloadReport, MissingRange, Reader, Sink};
-use client::upload::{DraftOptions, DraftOutcome, Source};
+use client::upload::{DraftOptions, DraftOutcome};
 use common::error::Kind;
 use common::task;
 use common::units::{BLOCK_BYTES, ByteCount};
@@ -14,7 +14,7 @@ use proto::names::v1::PatchRange;
 
 use crate::fake::Fake;
 use crate::fake::patches::{PATH, PatchedFile};
-use crate::{content, digest, path};
+use crate::{content, digest, path, store};
 
 const CHUNK: usize = 256 << 10;
 
@@ -49,8 +49,7 @@ impl Setup {
     }
 
     async fn upload(&self) -> u64 {
-        let source = Source::bytes(self.bytes.clone());
-        self.client.upload(source, &path("/me/blob"), Default::default()).await.unwrap().version.get()
+        store(&self.client, "/me/blob", &self.bytes).await.version.get()
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut PatchedFile) -> T) -> T {

@@ -33,8 +33,7 @@ async fn purpose_is_a_field_only_above_the_previous_level() {
 
 #[tokio::test]
 async fn reserved_key_and_resumable_purpose_are_refused() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let target = path("/me/f");
     let metadata = [(WRITE_KEY.to_owned(), "CgFm".to_owned())].into();
     let options = UploadOptions { metadata, ..UploadOptions::default() };

@@ -1,15 +1,12 @@
 //! Random access to a version: every range is correct, and only sequential reads fetch more than they ask for.
 
-use std::sync::atomic::Ordering;
-
 use client::Client;
 use client::download::Reader;
-use client::upload::Source;
 use common::units::ByteCount;
 use dbfs_tests::eventually;
 
 use crate::fake::Fake;
-use crate::{content, path};
+use crate::{content, path, store};
 
 const MIB: usize = 1 << 20;
 const READ: usize = 128 << 10;
@@ -17,16 +14,15 @@ const WINDOW: usize = 2 * MIB;
 
 async fn with_reader(length: usize) -> (Fake, Client, Reader, Vec<u8>) {
     let (fake, bytes) = (Fake::start(1, 2).await, content(length, 5));
-    let mut settings = fake.settings();
-    settings.limits.download_window_bytes_max = ByteCount::new(WINDOW as u64);
-    let client = fake.client_with(settings).await;
-    client.upload(Source::bytes(bytes.clone()), &path("/me/f"), Default::default()).await.unwrap();
+    let client =
+        fake.client_with_limits(|limits| limits.download_window_bytes_max = ByteCount::new(WINDOW as u64)).await;
+    store(&client, "/me/f", &bytes).await;
     let reader = client.open_reader(&path("/me/f"), None).await.unwrap();
     (fake, client, reader, bytes)
 }
 
 fn asked_bytes(fake: &Fake) -> usize {
-    fake.nodes.iter().map(|node| node.asked_bytes.load(Ordering::SeqCst)).sum()
+    fake.total(|node| &node.asked_bytes)
 }
 
 async fn check_read(reader: &Reader, bytes: &[u8], offset: usize, length: usize) {
@@ -38,7 +34,7 @@ async fn check_read(reader: &Reader, bytes: &[u8], offset: usize, length: usize)
 async fn random_reads_fetch_only_their_ranges_of_the_opened_version() {
     let (fake, client, reader, bytes) = with_reader(9 * MIB + 5).await;
     assert_eq!(fake.world.count("get manifest"), 0);
-    client.upload(Source::bytes(content(MIB, 6)), &path("/me/f"), Default::default()).await.unwrap();
+    store(&client, "/me/f", &content(MIB, 6)).await;
     for offset in [8 * MIB + 1, 7, 2 * MIB - 50, 5 * MIB, 9 * MIB, 9 * MIB + 5, 20 * MIB] {
         check_read(&reader, &bytes, offset, 100).await;
     }

@@ -18,7 +18,7 @@ use tokio::io::AsyncReadExt;
 use crate::fake::Fake;
 use crate::fake::data::GetFault;
 use crate::fake::world::Fault;
-use crate::{content, path};
+use crate::{content, path, store};
 
 const CHUNK: usize = 4 * BLOCK_BYTES;
 /// The client's timeouts. They exceed [`TEST_TIMEOUT`], so a read from a hung cluster can succeed only by hedging.
@@ -39,7 +39,7 @@ impl Clusters {
         let (second, bytes) = (first.start_sibling().await, content(chunks * CHUNK, 30));
         for fake in [&first, &second] {
             fake.world.state().chunk_bytes = CHUNK as u64;
-            fake.client().await.upload(Source::bytes(bytes.clone()), &path("/me/f"), Default::default()).await.unwrap();
+            store(&fake.client().await, "/me/f", &bytes).await;
         }
         let mut settings = first.settings();
         let limits = &mut settings.limits;
@@ -78,7 +78,7 @@ impl Clusters {
         };
         let (report, bytes) = tokio::join!(self.download(Sink::writer(writer), DownloadOptions::default()), read);
         assert!(report.unwrap().digest_verified && bytes == self.bytes);
-        assert!(self.second.nodes.iter().any(|node| node.gets.load(Ordering::SeqCst) > 0));
+        assert!(self.second.total(|node| &node.gets) > 0);
     }
 }
 
@@ -90,17 +90,15 @@ fn kill(fake: &Fake) {
 }
 
 fn hang(fake: &Fake) {
-    fake.allow_unused_faults();
     fake.nodes.iter().for_each(|node| node.hangs.store(true, Ordering::SeqCst));
-    (0..100).for_each(|_| fake.world.inject("get manifest", Fault::Silence(NEVER)));
+    fake.fail_calls("get manifest", &Fault::Silence(NEVER));
 }
 
 /// Removes the file from the cluster, as a drain does.
 fn release(fake: &Fake) {
-    fake.allow_unused_faults();
     fake.nodes.iter().for_each(|node| node.wipe());
     let unknown = RpcError::new(Kind::NotFound, ErrorCode::VersionUnknown, "released");
-    (0..100).for_each(|_| fake.world.inject("get manifest", Fault::Refuse(unknown.clone())));
+    fake.fail_calls("get manifest", &Fault::Refuse(unknown));
 }
 
 fn damage(fake: &Fake, block: u64) {
@@ -168,16 +166,14 @@ async fn only_a_block_that_is_damaged_in_both_clusters_is_missing() {
 #[tokio::test]
 async fn wrong_content_does_not_discredit_nodes_with_the_same_ids_in_another_cluster() {
     let clusters = Clusters::start(1).await;
-    clusters.first.nodes.iter().for_each(|node| *node.get_fault.lock() = Some(GetFault::OtherContent));
+    clusters.first.set_get_fault(Some(GetFault::OtherContent));
     assert!(!clusters.verify().await.bad.is_empty());
 }
 
 #[tokio::test]
 async fn sync_upload_waits_past_the_timeout_and_reports_only_confirmed_clusters() {
     let fake = Fake::start(1, 2).await;
-    let mut settings = fake.settings();
-    settings.limits.outcome_wait_max = Duration::ZERO;
-    let client = fake.client_with(settings).await;
+    let client = fake.client_with_limits(|limits| limits.outcome_wait_max = Duration::ZERO).await;
     fake.world.state().cluster_policy = Some(ClusterPolicy { clusters: 2, sync: true });
     fake.world.state().publish_after_asked = 3;
     let source = Source::bytes(content(10, 1));

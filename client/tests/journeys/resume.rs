@@ -140,8 +140,7 @@ async fn upload_starts_over_if_its_saved_session_is_unusable() {
 
 #[tokio::test]
 async fn published_key_succeeds_again_only_with_the_same_content() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let options = UploadOptions { key: Some(client.upload_key().await.unwrap()), ..UploadOptions::default() };
     let to = path("/me/f");
     let put = |source| client.upload(source, &to, options.clone());
@@ -157,8 +156,7 @@ async fn published_key_succeeds_again_only_with_the_same_content() {
 
 #[tokio::test]
 async fn sealed_upload_resumes_only_with_the_same_content() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let mut bytes = content(5 << 20, 3);
     let options = UploadOptions { on_interrupt: OnInterrupt::Keep, ..UploadOptions::default() };
     let (stop, checkpoint) = (options.shutdown.clone(), options.checkpoint.clone());
@@ -167,9 +165,7 @@ async fn sealed_upload_resumes_only_with_the_same_content() {
     let to = path("/me/f");
     let upload = client.upload(Source::bytes(bytes.clone()), &to, options);
     let (ended, ()) = tokio::join!(upload, async {
-        while fake.world.count("get outcome") == 0 {
-            tokio::task::yield_now().await;
-        }
+        fake.world.wait_for("get outcome", 1).await;
         stop.trigger();
     });
     ended.unwrap_err();

@@ -6,14 +6,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use client::download::{DownloadOptions, Sink};
-use client::upload::Source;
 use common::time::Clock;
 use dbfs_tests::eventually;
 
 use crate::fake::Fake;
 use crate::fake::data::GetFault;
 use crate::user::User;
-use crate::{content, path};
+use crate::{content, path, store};
 
 fn create_fifo(at: &str) {
     let made = std::process::Command::new("mkfifo").arg(at).status().unwrap();
@@ -127,18 +126,13 @@ async fn names_of_maximum_length_round_trip() {
 
 #[tokio::test]
 async fn failed_download_removes_a_useless_part_file() {
-    let fake = Fake::start(1, 2).await;
-    let client = fake.client().await;
-    let bytes = content(4 << 20, 1);
-    let to = path("/me/f");
-    client.upload(Source::bytes(bytes.clone()), &to, Default::default()).await.unwrap();
+    let (fake, client) = Fake::start_with_client(2).await;
+    store(&client, "/me/f", &content(4 << 20, 1)).await;
     let target = fake.directory.path().join("f");
     // Every copy is corrupt, so the part file contains nothing useful.
-    for node in &fake.nodes {
-        *node.get_fault.lock() = Some(GetFault::FlipByte);
-    }
+    fake.set_get_fault(Some(GetFault::FlipByte));
     let options = DownloadOptions { resume: true, ..DownloadOptions::default() };
-    let error = client.download(&to, Sink::file(&target), options).await.unwrap_err();
+    let error = client.download(&path("/me/f"), Sink::file(&target), options).await.unwrap_err();
     assert_eq!(error.kind(), common::error::Kind::Corrupt, "{error:?}");
     let mut left = std::fs::read_dir(fake.directory.path()).unwrap().map(|entry| entry.unwrap().file_name());
     assert!(!left.any(|name| name.to_string_lossy().ends_with(".part")) && !target.exists());

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::download::{ByteRange, DownloadOptions, Sink};
-use client::upload::{Condition, Source, UploadOptions, UploadReceipt};
+use client::upload::{Condition, Source, UploadOptions};
 use client::{Client, Error};
 use common::error::Kind;
 use common::shutdown::Shutdown;
@@ -12,7 +12,7 @@ use proto::error::RpcError;
 
 use crate::fake::Fake;
 use crate::fake::world::Fault;
-use crate::{content, digest, path};
+use crate::{content, digest, path, put, store};
 
 const MAX: u64 = 4096;
 
@@ -21,10 +21,6 @@ async fn start() -> (Fake, Client) {
     fake.world.state().inline_file_bytes_max = MAX;
     let client = fake.client().await;
     (fake, client)
-}
-
-async fn put(client: &Client, name: &str, bytes: &[u8], options: UploadOptions) -> Result<UploadReceipt, Error> {
-    client.upload(Source::bytes(bytes.to_vec()), &path(name), options).await
 }
 
 #[tokio::test]
@@ -50,7 +46,7 @@ async fn small_file_is_stored_and_read_without_a_session() {
     assert_eq!(std::fs::read(&target).unwrap(), bytes[10..20]);
     let calls = fake.world.state().calls.clone();
     assert!(!calls.iter().any(|call| matches!(*call, "open upload" | "get manifest" | "seal")), "{calls:?}");
-    let larger = put(&client, "/me/g", &content(MAX as usize + 1, 1), UploadOptions::default()).await.unwrap();
+    let larger = store(&client, "/me/g", &content(MAX as usize + 1, 1)).await;
     assert!(larger.cluster.is_some());
 }
 
@@ -58,9 +54,9 @@ async fn small_file_is_stored_and_read_without_a_session() {
 async fn concurrent_small_files_share_requests() {
     let (fake, client) = start().await;
     let names: Vec<String> = (0..300).map(|at| format!("/me/f{at}")).collect();
-    let stored = join_all(names.iter().map(|name| put(&client, name, name.as_bytes(), UploadOptions::default()))).await;
+    let stored = join_all(names.iter().map(|name| store(&client, name, name.as_bytes()))).await;
     for (name, receipt) in names.iter().zip(stored) {
-        assert_eq!(receipt.unwrap().digest, digest(name.as_bytes()));
+        assert_eq!(receipt.digest, digest(name.as_bytes()));
     }
     assert!(fake.world.count("put files") <= 10, "{}", fake.world.count("put files"));
 }
@@ -69,7 +65,7 @@ async fn concurrent_small_files_share_requests() {
 async fn a_lost_answer_stores_nothing_twice() {
     let (fake, client) = start().await;
     fake.world.inject("put files", Fault::LoseAnswer);
-    let receipt = put(&client, "/me/f", b"once", UploadOptions::default()).await.unwrap();
+    let receipt = put(&client, b"once", UploadOptions::default()).await.unwrap();
     assert!(!receipt.already_published);
     assert_eq!(fake.world.state().uploads.len(), 1);
 }
@@ -81,16 +77,13 @@ async fn outcome_after_a_timeout_is_resolved_by_the_key() {
         [(Fault::LoseAnswer, true), (Fault::Refuse(RpcError::new(Kind::Retry, "E_RETRY", "not now")), false)]
     {
         let fake = Fake::start(1, 3).await;
-        fake.allow_unused_faults();
         fake.world.state().inline_file_bytes_max = MAX;
         let mut settings = fake.settings();
         settings.limits.give_up_after = Duration::from_millis(300);
         settings.limits.patient_give_up_after = Duration::from_millis(300);
         let client = fake.client_with(settings).await;
-        for _ in 0..100 {
-            fake.world.inject("put files", fault.clone());
-        }
-        let outcome = put(&client, "/me/f", b"x", UploadOptions::default()).await;
+        fake.fail_calls("put files", &fault);
+        let outcome = put(&client, b"x", UploadOptions::default()).await;
         match outcome {
             Ok(receipt) => assert!(is_stored && receipt.digest == digest(b"x")),
             Err(error) => assert!(!is_stored && matches!(error, Error::UploadFailed { .. }), "{error:?}"),
@@ -120,22 +113,21 @@ async fn client_waits_for_an_election_only_after_it_has_made_progress() {
     client.users().whoami().await.unwrap();
     for name in ["/me/f", "/me/g"] {
         fake.world.inject("put files", election());
-        put(&client, name, b"x", UploadOptions::default()).await.unwrap();
+        store(&client, name, b"x").await;
     }
 }
 
 #[tokio::test]
 async fn revoked_login_is_a_definite_failure_only_if_no_answer_was_lost() {
     let (fake, client) = start().await;
-    let revoked = || Fault::Refuse(RpcError::new(Kind::Denied, "E_TOKEN_REVOKED", "as the test asked"));
-    fake.world.inject("put files", revoked());
-    let error = put(&client, "/me/f", b"x", UploadOptions::default()).await.unwrap_err();
+    fake.world.refuse("put files", Kind::Denied, "E_TOKEN_REVOKED");
+    let error = put(&client, b"x", UploadOptions::default()).await.unwrap_err();
     assert!(matches!(error, Error::UploadFailed { .. }) && error.code() == "E_TOKEN_REVOKED", "{error:?}");
 
     fake.world.inject("put files", Fault::LoseAnswer);
-    fake.world.inject("put files", revoked());
-    fake.world.inject("open upload", revoked());
-    let error = put(&client, "/me/f", b"x", UploadOptions::default()).await.unwrap_err();
+    fake.world.refuse("put files", Kind::Denied, "E_TOKEN_REVOKED");
+    fake.world.refuse("open upload", Kind::Denied, "E_TOKEN_REVOKED");
+    let error = put(&client, b"x", UploadOptions::default()).await.unwrap_err();
     assert!(fake.world.state().files.contains_key("/me/f"));
     assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error:?}");
 }
@@ -146,10 +138,8 @@ async fn interrupted_small_upload_is_aborted() {
     fake.world.inject("put files", Fault::Silence(Duration::from_secs(60)));
     let shutdown = Shutdown::new();
     let options = UploadOptions { shutdown: shutdown.clone(), ..UploadOptions::default() };
-    let (outcome, ()) = tokio::join!(put(&client, "/me/f", b"x", options), async {
-        while fake.world.count("put files") == 0 {
-            tokio::task::yield_now().await;
-        }
+    let (outcome, ()) = tokio::join!(put(&client, b"x", options), async {
+        fake.world.wait_for("put files", 1).await;
         shutdown.trigger();
     });
     assert!(matches!(outcome, Err(Error::UploadFailed { .. })), "{outcome:?}");
@@ -161,7 +151,7 @@ async fn file_refused_for_inline_storage_is_uploaded_to_a_cluster() {
     let (fake, client) = start().await;
     fake.world.state().inline_file_bytes_max = 0;
     for _ in 0..2 {
-        let receipt = put(&client, "/me/f", b"x", UploadOptions::default()).await.unwrap();
+        let receipt = put(&client, b"x", UploadOptions::default()).await.unwrap();
         assert!(receipt.cluster.is_some());
     }
     assert_eq!(fake.world.count("put files"), 1, "asked once");
@@ -170,8 +160,8 @@ async fn file_refused_for_inline_storage_is_uploaded_to_a_cluster() {
 #[tokio::test]
 async fn a_refusal_is_final() {
     let (_fake, client) = start().await;
-    put(&client, "/me/f", b"old", UploadOptions::default()).await.unwrap();
+    put(&client, b"old", UploadOptions::default()).await.unwrap();
     let options = UploadOptions { condition: Condition::Absent, ..UploadOptions::default() };
-    let error = put(&client, "/me/f", b"new", options).await.unwrap_err();
+    let error = put(&client, b"new", options).await.unwrap_err();
     assert!(matches!(error, Error::UploadFailed { .. }) && error.code() == "E_EXISTS", "{error:?}");
 }

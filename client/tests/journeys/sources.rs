@@ -14,9 +14,7 @@ use dbfs_tests::eventually;
 
 use crate::fake::Fake;
 use crate::user::User;
-use crate::{content, digest, path};
-
-const CHUNK: usize = 2 << 20;
+use crate::{CHUNK, content, digest, path, until};
 
 /// Uploads a file of several chunks. Calls `harm` on the file once the first node has stored a chunk and other chunks
 /// are in flight.
@@ -45,9 +43,7 @@ async fn modify_during_upload_to(
     let to = path("/me/f");
     let upload = client.upload(Source::file(&file), &to, Default::default());
     let vandal = async {
-        while fake.nodes[0].puts.load(Ordering::SeqCst) == 0 {
-            tokio::task::yield_now().await;
-        }
+        until(|| fake.nodes[0].puts.load(Ordering::SeqCst) > 0).await;
         harm(&file);
     };
     let (result, ()) = tokio::join!(upload, vandal);
@@ -159,8 +155,7 @@ impl tokio::io::AsyncRead for PanickingReader {
 #[tokio::test]
 async fn panic_in_the_source_aborts_the_upload_with_a_fatal_error() {
     for length in [0, 10, CHUNK, 3 * CHUNK + 9] {
-        let fake = Fake::start(1, 3).await;
-        let client = fake.client().await;
+        let (fake, client) = Fake::start_with_client(3).await;
         let error = client
             .upload(Source::stream(PanickingReader(length)), &path("/me/f"), Default::default())
             .await

@@ -16,9 +16,7 @@ use tokio::task::JoinHandle;
 use crate::fake::Fake;
 use crate::fake::data::{GetFault, PutFault};
 use crate::upload::stored_content;
-use crate::{content, digest, path};
-
-const CHUNK: usize = 2 << 20;
+use crate::{CHUNK, content, digest, path, until};
 
 async fn send(client: &Client, bytes: &[u8]) -> Result<UploadReceipt, Error> {
     let source = Source::stream(std::io::Cursor::new(bytes.to_vec()));
@@ -27,15 +25,12 @@ async fn send(client: &Client, bytes: &[u8]) -> Result<UploadReceipt, Error> {
 
 /// Waits until `upload` is sealed a second time or has ended.
 async fn wait_for_second_seal<T>(fake: &Fake, upload: &JoinHandle<T>) {
-    while fake.world.count("seal") < 2 && !upload.is_finished() {
-        tokio::task::yield_now().await;
-    }
+    until(|| fake.world.count("seal") >= 2 || upload.is_finished()).await;
 }
 
 #[tokio::test]
 async fn stream_upload_survives_a_node_failure() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let bytes = content(9 * CHUNK + 77, 1);
     let (mut pipe, input) = tokio::io::duplex(CHUNK);
     let options = UploadOptions::default();
@@ -46,10 +41,7 @@ async fn stream_upload_survives_a_node_failure() {
     });
     let (early, late) = bytes.split_at(5 * CHUNK + 9);
     pipe.write_all(early).await.unwrap();
-    let puts = || fake.nodes.iter().map(|node| node.puts.load(Ordering::SeqCst));
-    while puts().sum::<usize>() < 4 {
-        tokio::task::yield_now().await;
-    }
+    until(|| fake.total(|node| &node.puts) >= 4).await;
     fake.nodes[0].down.store(true, Ordering::SeqCst);
     fake.nodes[0].wipe();
     pipe.write_all(late).await.unwrap();
@@ -73,9 +65,8 @@ async fn stream_upload_survives_a_node_failure() {
 #[tokio::test]
 async fn stream_upload_of_any_length_survives_successive_node_losses() {
     for length in [1, 300_000, CHUNK, 2 * CHUNK + 100, 5 * CHUNK + (1 << 20)] {
-        let fake = Fake::start(1, 3).await;
+        let (fake, client) = Fake::start_with_client(3).await;
         fake.allow_unused_faults();
-        let client = fake.client().await;
         fake.world.state().wipe_before_seal = [0, 1, 2, 0].map(|node| vec![node]).into();
         let bytes = content(length, length as u64);
         let receipt = send(&client, &bytes).await.unwrap();
@@ -91,25 +82,17 @@ async fn stream_upload_of_any_length_survives_successive_node_losses() {
 async fn chunks_are_read_back_no_faster_than_they_are_stored() {
     const CHUNKS: usize = 9;
     let fake = Fake::start(1, 3).await;
-    fake.allow_unused_faults();
-    let mut settings = fake.settings();
-    settings.limits.data_stall_timeout = Duration::from_secs(600);
-    let held_max = settings.limits.stream_chunks_held_max;
-    let client = fake.client_with(settings).await;
+    let client = fake.client_with_limits(|limits| limits.data_stall_timeout = Duration::from_secs(600)).await;
+    let held_max = client::Limits::default().stream_chunks_held_max;
     let bytes = content(CHUNKS * CHUNK, 5);
     let (mut pipe, input) = tokio::io::duplex(CHUNK);
     let uploader = client.clone();
     let upload =
         task::spawn(async move { uploader.upload(Source::stream(input), &path("/me/f"), Default::default()).await });
     pipe.write_all(&bytes).await.unwrap();
-    while fake.nodes.iter().map(|node| node.puts.load(Ordering::SeqCst)).sum::<usize>() < CHUNKS {
-        tokio::task::yield_now().await;
-    }
+    until(|| fake.total(|node| &node.puts) >= CHUNKS).await;
     let answer = Shutdown::new();
-    for node in &fake.nodes {
-        let late = std::iter::repeat_with(|| PutFault::AnswerAfter(answer.clone()));
-        node.put_faults.lock().extend(late.take(CHUNKS));
-    }
+    fake.fail_puts(&PutFault::AnswerAfter(answer.clone()), CHUNKS);
     let waiting = || fake.nodes.iter().map(|node| CHUNKS - node.put_faults.lock().len()).sum::<usize>();
     // Six of the chunks have a copy on this node.
     fake.nodes[0].wipe();
@@ -133,20 +116,15 @@ async fn chunks_are_read_back_no_faster_than_they_are_stored() {
 #[tokio::test]
 async fn corrupt_copy_is_never_resent() {
     for fault in [GetFault::FlipByte, GetFault::OtherContent] {
-        let fake = Fake::start(1, 3).await;
-        let client = fake.client().await;
+        let (fake, client) = Fake::start_with_client(3).await;
         fake.world.state().wipe_before_seal.push_back(vec![0]);
-        for node in &fake.nodes {
-            *node.get_fault.lock() = Some(fault);
-        }
+        fake.set_get_fault(Some(fault));
         let bytes = content(CHUNK + 5, 3);
         let sent = bytes.clone();
         let upload = task::spawn(async move { send(&client, &sent).await });
         wait_for_second_seal(&fake, &upload).await;
         assert!(fake.world.state().files.is_empty());
-        for node in &fake.nodes {
-            *node.get_fault.lock() = None;
-        }
+        fake.set_get_fault(None);
         assert_eq!(upload.await.unwrap().unwrap().digest, digest(&bytes));
         assert!(stored_content(&fake, "/me/f").unwrap() == bytes);
     }
@@ -154,23 +132,20 @@ async fn corrupt_copy_is_never_resent() {
 
 #[tokio::test]
 async fn stream_waits_for_lost_copies_to_return() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let bytes = content(3 * CHUNK, 9);
     fake.world.state().wipe_before_seal.push_back(vec![0, 1, 2]);
     let sent = bytes.clone();
     let upload = task::spawn(async move { send(&client, &sent).await });
     wait_for_second_seal(&fake, &upload).await;
-    fake.nodes.iter().for_each(|node| node.unwipe());
+    fake.restore_lost_chunks();
     assert_eq!(upload.await.unwrap().unwrap().digest, digest(&bytes));
 }
 
 #[tokio::test]
 async fn stream_without_any_copy_left_fails_with_copies_lost() {
     let fake = Fake::start(1, 3).await;
-    let mut settings = fake.settings();
-    settings.limits.outcome_wait_max = std::time::Duration::from_millis(500);
-    let client = fake.client_with(settings).await;
+    let client = fake.client_with_limits(|limits| limits.outcome_wait_max = Duration::from_millis(500)).await;
     fake.world.state().wipe_before_seal.push_back(vec![0, 1, 2]);
     let error = send(&client, &content(2 * CHUNK, 9)).await.unwrap_err();
     assert!(matches!(&error, Error::UploadFailed { .. }), "{error:?}");

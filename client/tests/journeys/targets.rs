@@ -430,8 +430,7 @@ async fn the_trash_is_checked_before_anything_is_restored() {
     }
     assert_eq!((user.fake.world.count("restore"), user.remote_files()), (0, vec!["/me/c".to_owned()]));
     // The suggested command names only the files that failed, because the restored files are no longer in the trash.
-    let refusal = RpcError::new(Kind::Denied, "E_DENIED", "not any more");
-    user.fake.world.inject("restore", Fault::Refuse(refusal));
+    user.fake.world.refuse("restore", Kind::Denied, "E_DENIED");
     let ended = user.dbfs(&["trash", "restore", "lab:/me/b", "/me/d", &ids[0]]).await;
     ended.fails(9, "E_PARTIAL");
     let hint = ended.result.unwrap_err().hint;

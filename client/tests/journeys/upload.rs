@@ -4,22 +4,19 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use client::Error;
 use client::upload::{Condition, OnInterrupt, ResumeState, Source, UploadOptions};
-use client::{Client, Error};
 use common::error::Kind;
 use common::shutdown::Shutdown;
 use common::task;
 use common::time::Clock;
 use common::units::ByteCount;
 use dbfs_tests::eventually;
-use proto::error::RpcError;
 
 use crate::fake::Fake;
 use crate::fake::data::PutFault;
 use crate::fake::world::Fault;
-use crate::{content, digest, path};
-
-const CHUNK: usize = 2 << 20;
+use crate::{CHUNK, content, digest, path, put, store};
 
 /// Reads the file's content directly from its copies on the fake nodes.
 pub(crate) fn stored_content(fake: &Fake, name: &str) -> Option<Vec<u8>> {
@@ -38,14 +35,9 @@ fn avoided_per_plan(fake: &Fake) -> Vec<Vec<u64>> {
     requests.into_iter().flat_map(|request| request.chunks).map(|chunk| chunk.avoid_nodes).collect()
 }
 
-async fn put(client: &Client, bytes: &[u8], options: UploadOptions) -> Result<client::upload::UploadReceipt, Error> {
-    client.upload(Source::bytes(bytes.to_vec()), &path("/me/f"), options).await
-}
-
 #[tokio::test]
 async fn upload_works_for_every_source_and_length() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     for length in [0, 1, CHUNK - 1, CHUNK, CHUNK + 1, 3 * CHUNK, 5 * CHUNK + 77] {
         let bytes = content(length, length as u64);
         let file = fake.directory.path().join("source");
@@ -75,16 +67,14 @@ async fn upload_works_for_every_source_and_length() {
 
 #[tokio::test]
 async fn plans_are_asked_for_in_batches() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     put(&client, &content(20 * CHUNK, 1), UploadOptions::default()).await.unwrap();
     assert!(fake.world.count("plan chunks") <= 5, "{}", fake.world.count("plan chunks"));
 }
 
 #[tokio::test]
 async fn a_primary_that_dies_within_a_chunk_is_avoided() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let bytes = content(6 * CHUNK, 2);
     fake.nodes[0].put_faults.lock().push_back(PutFault::BreakAfter(1));
     let options = UploadOptions::default();
@@ -101,15 +91,10 @@ async fn a_primary_that_dies_within_a_chunk_is_avoided() {
 /// answers.
 #[tokio::test]
 async fn nodes_that_are_busy_are_waited_for() {
-    let fake = Fake::start(1, 3).await;
-    fake.allow_unused_faults();
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let busy_times = 12;
     assert!(busy_times > client::Limits::default().chunk_tries_max as usize);
-    for node in &fake.nodes {
-        let busy = (0..busy_times).map(|_| PutFault::Refuse(Kind::Busy));
-        node.put_faults.lock().extend(busy);
-    }
+    fake.fail_puts(&PutFault::Refuse(Kind::Busy), busy_times);
     let bytes = content(2 * CHUNK, 2);
     put(&client, &bytes, UploadOptions::default()).await.unwrap();
     assert_eq!(stored_content(&fake, "/me/f").unwrap(), bytes);
@@ -119,14 +104,8 @@ async fn nodes_that_are_busy_are_waited_for() {
 #[tokio::test]
 async fn upload_fails_if_nodes_stay_busy_beyond_the_limit() {
     let fake = Fake::start(1, 3).await;
-    fake.allow_unused_faults();
-    let mut settings = fake.settings();
-    settings.limits.busy_wait_max = Duration::from_millis(200);
-    let client = fake.client_with(settings).await;
-    for node in &fake.nodes {
-        let busy = (0..1000).map(|_| PutFault::Refuse(Kind::Busy));
-        node.put_faults.lock().extend(busy);
-    }
+    let client = fake.client_with_limits(|limits| limits.busy_wait_max = Duration::from_millis(200)).await;
+    fake.fail_puts(&PutFault::Refuse(Kind::Busy), 1000);
     let error = put(&client, &content(CHUNK, 2), UploadOptions::default()).await.unwrap_err();
     let chain = common::error::chain(&error);
     assert!(chain.contains("as the test asked"), "{chain}");
@@ -139,15 +118,12 @@ async fn upload_fails_if_nodes_stay_busy_beyond_the_limit() {
 async fn a_cluster_that_cannot_answer_now_is_waited_for() {
     let fake = Fake::start(1, 1).await;
     fake.world.state().copies = 1;
-    let mut settings = fake.settings();
-    settings.limits.patient_give_up_after = Duration::from_millis(50);
-    let client = fake.client_with(settings).await;
+    let client = fake.client_with_limits(|limits| limits.patient_give_up_after = Duration::from_millis(50)).await;
     put(&client, &content(CHUNK, 1), UploadOptions::default()).await.unwrap();
     for _ in 0..4 {
         for (kind, code) in [(Kind::Busy, "E_BUSY"), (Kind::Retry, "E_TICKET_KEY")] {
-            let refusal = RpcError::new(kind, code, "as the test asked");
-            fake.world.inject("plan chunks", Fault::Refuse(refusal.clone()));
-            fake.world.inject("seal", Fault::Refuse(refusal));
+            fake.world.refuse("plan chunks", kind, code);
+            fake.world.refuse("seal", kind, code);
         }
     }
     let bytes = content(CHUNK, 2);
@@ -157,15 +133,12 @@ async fn a_cluster_that_cannot_answer_now_is_waited_for() {
 
 #[tokio::test]
 async fn small_files_share_a_connection_and_survive_its_loss() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     fake.nodes[0].put_faults.lock().push_back(PutFault::BreakAfter(1));
     let uploads = (0..40_u64).map(|number| {
         let (client, bytes) = (client.clone(), content(1000 + number as usize, number));
         task::spawn(async move {
-            let name = path(&format!("/me/{number}"));
-            let receipt = client.upload(Source::bytes(bytes.clone()), &name, Default::default()).await;
-            assert_eq!(receipt.unwrap().digest, digest(&bytes));
+            assert_eq!(store(&client, &format!("/me/{number}"), &bytes).await.digest, digest(&bytes));
         })
     });
     for upload in uploads.collect::<Vec<_>>() {
@@ -173,14 +146,13 @@ async fn small_files_share_a_connection_and_survive_its_loss() {
     }
     assert_eq!(fake.world.state().files.len(), 40);
     // Expects one connection per node, plus a replacement for the broken connection.
-    let connections: usize = fake.nodes.iter().map(|node| node.connections.load(Ordering::SeqCst)).sum();
+    let connections = fake.total(|node| &node.connections);
     assert!(connections <= 5, "{connections}");
 }
 
 #[tokio::test]
 async fn failed_nodes_are_retried_if_no_others_exist() {
-    let fake = Fake::start(1, 2).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(2).await;
     for node in &fake.nodes {
         node.put_faults.lock().push_back(PutFault::BreakAfter(1));
     }
@@ -191,8 +163,7 @@ async fn failed_nodes_are_retried_if_no_others_exist() {
 
 #[tokio::test]
 async fn a_delegate_that_fails_is_avoided_by_name() {
-    let fake = Fake::start(1, 4).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(4).await;
     fake.nodes[0].put_faults.lock().push_back(PutFault::DelegateFails(2));
     put(&client, &content(CHUNK, 3), UploadOptions::default()).await.unwrap();
     assert!(avoided_per_plan(&fake).contains(&vec![2]));
@@ -200,8 +171,7 @@ async fn a_delegate_that_fails_is_avoided_by_name() {
 
 #[tokio::test]
 async fn a_node_out_of_reach_does_not_stop_an_upload() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     fake.nodes[1].down.store(true, Ordering::SeqCst);
     let bytes = content(9 * CHUNK, 4);
     let receipt = client
@@ -216,9 +186,7 @@ async fn a_node_out_of_reach_does_not_stop_an_upload() {
 #[tokio::test]
 async fn upload_continues_after_a_node_stalls() {
     let fake = Fake::start(1, 3).await;
-    let mut settings = fake.settings();
-    settings.limits.data_stall_timeout = Duration::from_millis(200);
-    let client = fake.client_with(settings).await;
+    let client = fake.client_with_limits(|limits| limits.data_stall_timeout = Duration::from_millis(200)).await;
     fake.nodes[0].put_faults.lock().push_back(PutFault::Silence);
     let bytes = content(2 * CHUNK, 4);
     put(&client, &bytes, UploadOptions::default()).await.unwrap();
@@ -229,8 +197,7 @@ async fn upload_continues_after_a_node_stalls() {
 #[tokio::test]
 async fn expired_grants_are_replaced() {
     for (kind, avoided) in [(Kind::Stale, vec![]), (Kind::Full, vec![1_u64])] {
-        let fake = Fake::start(1, 3).await;
-        let client = fake.client().await;
+        let (fake, client) = Fake::start_with_client(3).await;
         // The first node is the primary of the only chunk.
         fake.nodes[0].put_faults.lock().push_back(PutFault::Refuse(kind));
         let bytes = content(CHUNK, 5);
@@ -243,13 +210,8 @@ async fn expired_grants_are_replaced() {
 
 #[tokio::test]
 async fn when_no_node_takes_a_chunk_the_upload_fails_and_is_aborted() {
-    let fake = Fake::start(1, 3).await;
-    fake.allow_unused_faults();
-    let client = fake.client().await;
-    for node in &fake.nodes {
-        let full = std::iter::repeat_with(|| PutFault::Refuse(Kind::Full));
-        node.put_faults.lock().extend(full.take(20));
-    }
+    let (fake, client) = Fake::start_with_client(3).await;
+    fake.fail_puts(&PutFault::Refuse(Kind::Full), 20);
     let error = put(&client, &content(CHUNK, 5), UploadOptions::default()).await.unwrap_err();
     assert!(matches!(&error, Error::UploadFailed { upload: Some(_), .. }), "{error:?}");
     assert_eq!(error.kind(), Kind::Full);
@@ -274,8 +236,7 @@ async fn every_lost_answer_leads_to_one_version() {
 
 #[tokio::test]
 async fn retry_with_the_same_key_returns_the_published_version() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let options = UploadOptions { key: Some(client.upload_key().await.unwrap()), ..UploadOptions::default() };
     let bytes = content(CHUNK + 1, 7);
     let first = put(&client, &bytes, options.clone()).await.unwrap();
@@ -293,9 +254,7 @@ async fn a_new_cluster_leader_gets_the_seal() {
     let client = fake.client().await;
     let world = std::sync::Arc::clone(&fake.world);
     let moved = task::spawn(async move {
-        while world.count("plan chunks") < 1 {
-            tokio::task::yield_now().await;
-        }
+        world.wait_for("plan chunks", 1).await;
         world.state().cluster_leader = 2;
     });
     fake.stop_member(0);
@@ -305,8 +264,7 @@ async fn a_new_cluster_leader_gets_the_seal() {
 
 #[tokio::test]
 async fn chunks_lost_before_the_seal_are_sent_again() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     fake.world.state().wipe_before_seal.push_back(vec![0]);
     let bytes = content(5 * CHUNK, 9);
     let options = UploadOptions::default();
@@ -323,8 +281,7 @@ async fn chunks_lost_before_the_seal_are_sent_again() {
 
 #[tokio::test]
 async fn a_slow_publication_is_waited_for() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     fake.world.state().publish_after_asked = 3;
     let receipt = put(&client, &content(10, 10), UploadOptions::default()).await.unwrap();
     assert_eq!(fake.world.count("get outcome"), 3);
@@ -333,8 +290,7 @@ async fn a_slow_publication_is_waited_for() {
 
 #[tokio::test]
 async fn unmet_condition_fails_the_upload_with_a_conflict() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let absent = UploadOptions { condition: Condition::Absent, ..UploadOptions::default() };
     let first = put(&client, b"one", absent.clone()).await.unwrap();
     let error = put(&client, b"two", absent).await.unwrap_err();
@@ -354,8 +310,7 @@ async fn unmet_condition_fails_the_upload_with_a_conflict() {
 
 #[tokio::test]
 async fn a_small_upload_whose_session_is_lost_begins_again_under_its_key() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     fake.world.state().sessions_lost = 2;
     let options = UploadOptions::default();
     let progress = options.progress.clone();
@@ -375,8 +330,7 @@ async fn a_small_upload_whose_session_is_lost_begins_again_under_its_key() {
 
 #[tokio::test]
 async fn large_or_streamed_upload_commits_its_session_immediately() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     fake.world.state().sessions_lost = u32::MAX;
     put(&client, &content(3 << 20, 10), UploadOptions::default()).await.unwrap();
     let stream = Source::stream(&b"once"[..]);
@@ -387,33 +341,26 @@ async fn large_or_streamed_upload_commits_its_session_immediately() {
 
 #[tokio::test]
 async fn outcome_of_an_unknown_session_is_resolved_by_its_key() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
-    let unknown = || Fault::Refuse(RpcError::new(Kind::NotFound, "E_UPLOAD_NOT_FOUND", "unknown"));
+    let (fake, client) = Fake::start_with_client(3).await;
     // The key belongs to an open session, which is aborted.
-    fake.world.inject("seal", fatal_refusal("seal"));
-    fake.world.inject("abort upload", unknown());
+    fake.world.refuse("seal", Kind::Fatal, "E_BROKEN");
+    fake.world.refuse("abort upload", Kind::NotFound, "E_UPLOAD_NOT_FOUND");
     let error = put(&client, b"x", UploadOptions::default()).await.unwrap_err();
     assert!(matches!(&error, Error::UploadFailed { .. }), "{error:?}");
     assert_eq!(error.code(), "E_BROKEN");
     assert_eq!(fake.world.count("abort upload"), 2);
     // The key belongs to a published session, so the upload succeeds.
     fake.world.inject("seal", Fault::LoseAnswer);
-    fake.world.inject("seal", fatal_refusal("seal"));
-    fake.world.inject("abort upload", unknown());
+    fake.world.refuse("seal", Kind::Fatal, "E_BROKEN");
+    fake.world.refuse("abort upload", Kind::NotFound, "E_UPLOAD_NOT_FOUND");
     let receipt = put(&client, b"y", UploadOptions::default()).await.unwrap();
     assert_eq!(fake.world.state().files["/me/f"].version, receipt.version.get());
 }
 
-fn fatal_refusal(call: &'static str) -> Fault {
-    Fault::Refuse(RpcError::new(Kind::Fatal, "E_BROKEN", format!("{call} is broken")))
-}
-
 #[tokio::test]
 async fn failure_is_claimed_only_after_an_abort() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
-    fake.world.inject("seal", fatal_refusal("seal"));
+    let (fake, client) = Fake::start_with_client(3).await;
+    fake.world.refuse("seal", Kind::Fatal, "E_BROKEN");
     let error = put(&client, b"x", UploadOptions::default()).await.unwrap_err();
     assert!(matches!(&error, Error::UploadFailed { .. }), "{error:?}");
     assert_eq!(error.code(), "E_BROKEN");
@@ -424,11 +371,10 @@ async fn failure_is_claimed_only_after_an_abort() {
 
 #[tokio::test]
 async fn upload_published_despite_a_lost_answer_succeeds() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     // The seal is applied, but its answer is lost. Every retry is refused.
     fake.world.inject("seal", Fault::LoseAnswer);
-    fake.world.inject("seal", fatal_refusal("seal"));
+    fake.world.refuse("seal", Kind::Fatal, "E_BROKEN");
     let receipt = put(&client, b"x", UploadOptions::default()).await.unwrap();
     assert_eq!(receipt.digest, digest(b"x"));
     assert_eq!(fake.world.state().files["/me/f"].version, receipt.version.get());
@@ -436,11 +382,10 @@ async fn upload_published_despite_a_lost_answer_succeeds() {
 
 #[tokio::test]
 async fn when_nothing_can_be_learned_the_outcome_is_unknown() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     fake.world.inject("seal", Fault::LoseAnswer);
-    fake.world.inject("seal", fatal_refusal("seal"));
-    fake.world.inject("abort upload", fatal_refusal("abort upload"));
+    fake.world.refuse("seal", Kind::Fatal, "E_BROKEN");
+    fake.world.refuse("abort upload", Kind::Fatal, "E_BROKEN");
     let options = UploadOptions { key: Some(client.upload_key().await.unwrap()), ..UploadOptions::default() };
     let error = put(&client, b"x", options.clone()).await.unwrap_err();
     let Error::OutcomeUnknown { upload: Some(upload), key, .. } = &error else {
@@ -455,19 +400,14 @@ async fn when_nothing_can_be_learned_the_outcome_is_unknown() {
 
 #[tokio::test]
 async fn file_modified_during_upload_is_refused() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let file = fake.directory.path().join("source");
     std::fs::write(&file, content(8 * CHUNK, 11)).unwrap();
-    for node in &fake.nodes {
-        *node.slowness.lock() = Duration::from_millis(30);
-    }
+    fake.set_slowness(Duration::from_millis(30));
     let world = std::sync::Arc::clone(&fake.world);
     let changed = file.clone();
     let vandal = task::spawn(async move {
-        while world.count("plan chunks") < 1 {
-            tokio::task::yield_now().await;
-        }
+        world.wait_for("plan chunks", 1).await;
         std::fs::write(&changed, content(8 * CHUNK, 12)).unwrap();
     });
     let error = client.upload(Source::file(&file), &path("/me/f"), Default::default()).await.unwrap_err();
@@ -479,8 +419,7 @@ async fn file_modified_during_upload_is_refused() {
 
 #[tokio::test]
 async fn unreadable_source_is_reported_before_the_upload_opens() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let source = Source::file("/does/not/exist");
     let error = client.upload(source, &path("/me/f"), Default::default()).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (Kind::NotFound, "E_LOCAL_FILE"));
@@ -512,8 +451,7 @@ impl tokio::io::AsyncRead for FailingReader {
 #[tokio::test]
 async fn a_stream_that_fails_aborts_with_its_error() {
     for length in [0, 10, CHUNK, 3 * CHUNK + 9] {
-        let fake = Fake::start(1, 3).await;
-        let client = fake.client().await;
+        let (fake, client) = Fake::start_with_client(3).await;
         let source = Source::stream(FailingReader(length));
         let error = client.upload(source, &path("/me/f"), Default::default()).await.unwrap_err();
         assert!(common::error::chain(&error).contains("the pipe burst"), "{length}: {error:?}");
@@ -539,13 +477,9 @@ impl tokio::io::AsyncRead for EndlessReader {
 
 #[tokio::test]
 async fn a_stream_is_read_no_further_than_its_window() {
-    let fake = Fake::start(1, 3).await;
-    fake.allow_unused_faults();
-    let client = fake.client().await;
-    for node in &fake.nodes {
-        // The nodes never acknowledge a chunk.
-        node.put_faults.lock().extend(std::iter::repeat_with(|| PutFault::Silence).take(9));
-    }
+    let (fake, client) = Fake::start_with_client(3).await;
+    // The nodes never acknowledge a chunk.
+    fake.fail_puts(&PutFault::Silence, 9);
     let read = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
     let source = Source::stream(EndlessReader(std::sync::Arc::clone(&read)));
     let stop = Shutdown::new();
@@ -562,14 +496,11 @@ async fn a_stream_is_read_no_further_than_its_window() {
 
 #[tokio::test]
 async fn interrupted_upload_resumes_with_the_missing_chunks() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let bytes = content(12 * CHUNK, 13);
     let options = UploadOptions { on_interrupt: OnInterrupt::Keep, ..UploadOptions::default() };
     let (stop, checkpoint) = (options.shutdown.clone(), options.checkpoint.clone());
-    for node in &fake.nodes {
-        *node.slowness.lock() = Duration::from_millis(30);
-    }
+    fake.set_slowness(Duration::from_millis(30));
     let task = task::spawn({
         let (client, bytes) = (client.clone(), bytes.clone());
         async move { put(&client, &bytes, options).await }
@@ -595,8 +526,7 @@ async fn interrupted_upload_resumes_with_the_missing_chunks() {
 
 #[tokio::test]
 async fn resumed_upload_sends_only_changed_chunks() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let mut bytes = content(4 * CHUNK, 14);
     let options = UploadOptions { on_interrupt: OnInterrupt::Keep, ..UploadOptions::default() };
     let (stop, checkpoint) = (options.shutdown.clone(), options.checkpoint.clone());
@@ -606,9 +536,7 @@ async fn resumed_upload_sends_only_changed_chunks() {
         let (client, bytes) = (client.clone(), bytes.clone());
         async move { put(&client, &bytes, options).await }
     });
-    while fake.world.count("seal") < 1 {
-        tokio::task::yield_now().await;
-    }
+    fake.world.wait_for("seal", 1).await;
     stop.trigger();
     task.await.unwrap().unwrap_err();
     bytes[CHUNK + 1] ^= 1;
@@ -621,11 +549,10 @@ async fn resumed_upload_sends_only_changed_chunks() {
 
 #[tokio::test]
 async fn an_aborted_upload_cannot_be_resumed() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let options = UploadOptions::default();
     let checkpoint = options.checkpoint.clone();
-    fake.world.inject("seal", fatal_refusal("seal"));
+    fake.world.refuse("seal", Kind::Fatal, "E_BROKEN");
     put(&client, b"x", options).await.unwrap_err();
     let state = checkpoint.current().unwrap();
     let error = client.uploads().resume(&state, Source::bytes("x"), UploadOptions::default()).await.unwrap_err();
@@ -634,8 +561,7 @@ async fn an_aborted_upload_cannot_be_resumed() {
 
 #[tokio::test]
 async fn aborting_a_published_upload_is_refused() {
-    let fake = Fake::start(1, 3).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(3).await;
     let receipt = put(&client, b"x", UploadOptions::default()).await.unwrap();
     let error = client.uploads().abort(receipt.upload).await.unwrap_err();
     assert_eq!(error.code(), "E_PUBLISHED");
@@ -645,14 +571,10 @@ async fn aborting_a_published_upload_is_refused() {
 #[tokio::test]
 async fn hung_node_does_not_block_writes() {
     let fake = Fake::start(1, 3).await;
-    let mut settings = fake.settings();
-    settings.limits.data_stall_timeout = Duration::from_secs(3600);
-    let client = fake.client_with(settings).await;
+    let client = fake.client_with_limits(|limits| limits.data_stall_timeout = Duration::from_secs(3600)).await;
     let bytes = content(24 << 20, 24);
     let write = async |to: &str| {
-        let (source, to) = (Source::bytes(bytes.clone()), path(to));
-        let upload = client.upload(source, &to, Default::default());
-        Clock::real().timeout(Duration::from_secs(60), upload).await.expect("the write to end").unwrap();
+        Clock::real().timeout(Duration::from_secs(60), store(&client, to, &bytes)).await.expect("the write to end");
     };
     write("/me/f").await;
     fake.nodes[1].hangs.store(true, Ordering::SeqCst);

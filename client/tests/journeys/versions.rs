@@ -1,25 +1,15 @@
 //! A download reads only the version that it resolved first, whatever the servers answer later (P3).
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use client::Error;
 use client::download::{ByteRange, DownloadOptions, Sink};
-use client::upload::Source;
-use client::{Client, Error};
 use proto::files::v1::GetManifestReply;
 
 use crate::fake::Fake;
 use crate::fake::data::GetFault;
 use crate::user::User;
-use crate::{content, path};
-
-const CHUNK: usize = 2 << 20;
-
-async fn store(client: &Client, name: &str, bytes: &[u8]) -> common::ids::VersionId {
-    let source = Source::bytes(bytes.to_vec());
-    let receipt = client.upload(source, &path(name), Default::default()).await;
-    receipt.unwrap().version
-}
+use crate::{CHUNK, content, path, store, until};
 
 fn range(first: usize, last: usize) -> DownloadOptions {
     DownloadOptions { range: Some(ByteRange::Between(first as u64, last as u64)), ..DownloadOptions::default() }
@@ -29,32 +19,22 @@ fn range(first: usize, last: usize) -> DownloadOptions {
 /// names the same chunk.
 #[tokio::test]
 async fn range_download_fails_if_the_manifest_changes_its_chunk() {
-    let fake = Fake::start(1, 2).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(2).await;
     store(&client, "/me/f", &content(CHUNK, 1)).await;
     store(&client, "/me/g", &content(CHUNK, 2)).await;
-    let set = |fault| {
-        for node in &fake.nodes {
-            *node.get_fault.lock() = fault;
-        }
-    };
-    set(Some(GetFault::KeyUnknown));
+    fake.set_get_fault(Some(GetFault::KeyUnknown));
     let (file, target) = (path("/me/f"), fake.directory.path().join("got"));
     let download = client.download(&file, Sink::file(&target), range(10, 99));
     let meanwhile = async {
-        while fake.nodes.iter().all(|node| node.gets.load(Ordering::SeqCst) == 0) {
-            tokio::task::yield_now().await;
-        }
+        until(|| fake.total(|node| &node.gets) > 0).await;
         {
             let mut state = fake.world.state();
             let other = state.files["/me/g"].receipts.clone();
             state.files.get_mut("/me/f").unwrap().receipts = other;
         }
         let before = fake.world.count("get manifest");
-        while fake.world.count("get manifest") == before {
-            tokio::task::yield_now().await;
-        }
-        set(None);
+        fake.world.wait_for("get manifest", before + 1).await;
+        fake.set_get_fault(None);
     };
     let (outcome, ()) = tokio::join!(download, meanwhile);
     assert_eq!(outcome.unwrap_err().code(), "E_PROTOCOL");
@@ -63,8 +43,7 @@ async fn range_download_fails_if_the_manifest_changes_its_chunk() {
 
 #[tokio::test]
 async fn inconsistent_manifest_is_a_protocol_error() {
-    let fake = Fake::start(1, 2).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(2).await;
     store(&client, "/me/f", &content(3 * CHUNK, 1)).await;
     let lies: [fn(&mut GetManifestReply); 7] = [
         |reply| reply.version += 1,
@@ -114,9 +93,7 @@ async fn a_download_stays_with_the_version_that_it_began_with() {
     let (file, target) = (path("/me/f"), fake.directory.path().join("got"));
     let download = client.download(&file, Sink::file(&target), DownloadOptions::default());
     let replace = async {
-        while fake.world.count("get manifest") == 0 {
-            tokio::task::yield_now().await;
-        }
+        fake.world.wait_for("get manifest", 1).await;
         let other = fake.world.state().files["/me/f"].version;
         store(&client, "/me/f", b"another").await;
         assert_ne!(fake.world.state().files["/me/f"].version, other);
@@ -137,9 +114,7 @@ async fn a_download_renews_its_ticket_after_the_file_was_renamed() {
     let (file, target) = (path("/me/f"), fake.directory.path().join("got"));
     let download = client.download(&file, Sink::file(&target), DownloadOptions::default());
     let rename = async {
-        while fake.world.count("get manifest") == 0 {
-            tokio::task::yield_now().await;
-        }
+        fake.world.wait_for("get manifest", 1).await;
         let mut state = fake.world.state();
         let moved = state.files.remove("/me/f").unwrap();
         state.files.insert("/me/g".to_owned(), moved);
@@ -156,21 +131,17 @@ async fn a_download_renews_its_ticket_after_the_file_was_renamed() {
 /// stores the range at offset 0. Neither kind of download reuses the other's part file.
 #[tokio::test]
 async fn range_download_ignores_the_part_file_of_an_interrupted_download() {
-    let fake = Fake::start(1, 2).await;
-    let client = fake.client().await;
+    let (fake, client) = Fake::start_with_client(2).await;
     let bytes = content(6 * CHUNK, 1);
     store(&client, "/me/f", &bytes).await;
     let target = fake.directory.path().join("got");
     let resume = |options| DownloadOptions { resume: true, ..options };
-    let hidden = fake.world.state().files["/me/f"].receipts[5].statement.attempt;
-    let taken: Vec<_> = fake.nodes.iter().map(|node| node.take_chunk(hidden)).collect();
+    fake.lose_chunk("/me/f", 5);
     let whole = resume(DownloadOptions::default());
     let file = path("/me/f");
     let error = client.download(&file, Sink::file(&target), whole).await.unwrap_err();
     assert!(matches!(error, Error::ChunkNotReadable { index: 5, .. }), "{error:?}");
-    for (node, content) in fake.nodes.iter().zip(taken) {
-        node.restore_chunk(hidden, content);
-    }
+    fake.restore_lost_chunks();
     let options = resume(range(CHUNK, 6 * CHUNK - 1));
     let report = client.download(&file, Sink::file(&target), options).await.unwrap();
     assert_eq!(report.resumed.get(), 0);

@@ -9,9 +9,7 @@ use proto::error::RpcError;
 use proto::names::v1::{Bucket, LoginReply};
 use tonic::{Request, Response, Status};
 
-use super::world::{State, World};
-
-type Answer<T> = Result<Response<T>, Status>;
+use super::world::{Answer, State, World};
 
 /// The secret of every access key.
 pub(crate) const SECRET: &str = "0123abcd";

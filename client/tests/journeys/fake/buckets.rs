@@ -3,11 +3,9 @@
 use std::sync::Arc;
 
 use proto::buckets::v1 as wire;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Status};
 
-use super::world::{State, World, idempotency_key};
-
-type Answer<T> = Result<Response<T>, Status>;
+use super::world::{Answer, State, World, idempotency_key};
 
 pub(crate) struct Buckets(pub(crate) Arc<World>);
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::digest::ChunkHasher;
 use common::error::Kind;
-use common::ids::{AttemptId, ClusterUploadSeq, DiskId, KeyId, NodeId, VersionId};
+use common::ids::{AttemptId, ClusterId, ClusterUploadSeq, DiskId, KeyId, NodeId, VersionId};
 use common::net::Network;
 use common::shutdown::Shutdown;
 use common::task;
@@ -28,6 +28,7 @@ use tokio_rustls::TlsAcceptor;
 use super::world::World;
 
 /// A fault in one put.
+#[derive(Clone)]
 pub(crate) enum PutFault {
     /// The connection breaks after this many data frames.
     BreakAfter(usize),
@@ -60,7 +61,7 @@ pub(crate) enum GetFault {
 
 /// A stored chunk.
 #[derive(Clone)]
-pub(crate) enum StoredContent {
+enum StoredContent {
     Bytes(Bytes),
     /// Only the length is stored; the content reads as zeros.
     Zeros(u64),
@@ -89,6 +90,7 @@ struct IncomingChunk {
     hasher: ChunkHasher,
 }
 
+#[derive(Default)]
 pub(crate) struct Node {
     pub(crate) number: u64,
     pub(crate) address: String,
@@ -117,24 +119,7 @@ pub(crate) struct Node {
 impl Node {
     pub(crate) async fn start(number: u64, world: Arc<World>, tls: Reloadable, stop: Shutdown) -> Arc<Self> {
         let mut listener = Network::tcp(None).bind("127.0.0.1:0").await.unwrap();
-        let node = Arc::new(Self {
-            number,
-            address: listener.address(),
-            world,
-            chunks: Mutex::default(),
-            lost: Mutex::default(),
-            put_faults: Mutex::default(),
-            get_fault: Mutex::default(),
-            damaged_blocks: Mutex::default(),
-            down: AtomicBool::new(false),
-            hangs: AtomicBool::new(false),
-            puts: AtomicUsize::new(0),
-            gets: AtomicUsize::new(0),
-            asked_bytes: AtomicUsize::new(0),
-            connections: AtomicUsize::new(0),
-            slowness: Mutex::default(),
-            forgetful: AtomicBool::new(false),
-        });
+        let node = Arc::new(Self { number, address: listener.address(), world, ..Self::default() });
         let serving = Arc::clone(&node);
         task::spawn(async move {
             while let Some(Ok((stream, _))) = stop.guard(listener.accept()).await {
@@ -180,21 +165,22 @@ impl Node {
     }
 
     /// Restores the chunks that were lost.
-    pub(crate) fn unwipe(&self) {
+    pub(super) fn unwipe(&self) {
         self.chunks.lock().append(&mut self.lost.lock());
     }
 
     pub(crate) fn content(&self, attempt: AttemptId) -> Option<Vec<u8>> {
-        let kept = self.chunks.lock().get(&attempt).cloned();
-        kept.map(|kept| kept.part(0, kept.length()))
+        self.chunks.lock().get(&attempt).map(|kept| kept.part(0, kept.length()))
     }
 
-    pub(crate) fn take_chunk(&self, attempt: AttemptId) -> Option<StoredContent> {
-        self.chunks.lock().remove(&attempt)
+    /// Loses one chunk, until [`Self::unwipe`].
+    pub(super) fn lose_chunk(&self, attempt: AttemptId) {
+        let lost = self.chunks.lock().remove_entry(&attempt);
+        self.lost.lock().extend(lost);
     }
 
-    pub(crate) fn restore_chunk(&self, attempt: AttemptId, content: Option<StoredContent>) {
-        self.chunks.lock().extend(content.map(|content| (attempt, content)));
+    pub(crate) fn add_chunk(&self, attempt: AttemptId, content: Bytes) {
+        self.chunks.lock().insert(attempt, StoredContent::Bytes(content));
     }
 
     async fn serve<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
@@ -202,7 +188,7 @@ impl Node {
         mut reader: FrameReader<R>,
         mut writer: FrameWriter<W>,
     ) -> Result<(), Error> {
-        let ours = Hello::of(self.world.state().cluster, Some(NodeId::new(self.number)));
+        let ours = Hello::of(ClusterId::new(self.world.state().cluster), Some(NodeId::new(self.number)));
         if handshake::answer(&mut reader, &mut writer, &ours).await.is_err() {
             return Ok(());
         }

@@ -16,11 +16,9 @@ use proto::files::v1::{
     ReportCopiesRequest, SealReply, SealRequest,
 };
 use proto::names::v1::{Durability, NodeState, UploadState};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Status};
 
-use super::world::{State, Version, World, not_found};
-
-type Answer<T> = Result<Response<T>, Status>;
+use super::world::{Answer, State, Version, World, not_found};
 
 pub(crate) struct Member {
     pub(crate) world: Arc<World>,
@@ -84,7 +82,7 @@ fn plan(state: &mut State, asked: &PlanChunksRequest) -> Result<PlanChunksReply,
             expires_in_millis: state.grant_life.as_millis() as u64,
         });
     }
-    Ok(PlanChunksReply { upload_number: asked.upload_id, cluster_id: state.cluster.bytes().to_vec().into(), plans })
+    Ok(PlanChunksReply { upload_number: asked.upload_id, cluster_id: state.cluster.to_vec().into(), plans })
 }
 
 /// Builds a grant with the data that the fake node needs: grant number, upload id and chunk index.
@@ -219,7 +217,7 @@ fn manifest(world: &World, state: &mut State, asked: &GetManifestRequest) -> Res
         chunk_bytes: state.chunk_bytes,
         chunk_count: version.receipts.len() as u32,
         chunks,
-        cluster_id: state.cluster.bytes().to_vec().into(),
+        cluster_id: state.cluster.to_vec().into(),
     };
     if let Some(lie) = state.manifest_lie {
         lie(&mut reply);

@@ -15,10 +15,10 @@ mod trash;
 pub(crate) mod world;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use client::{Client, Settings};
-use common::ids::ClusterId;
 use common::net::Network;
 use common::shutdown::Shutdown;
 use common::task;
@@ -32,8 +32,8 @@ use proto::objects::v1::objects_server::ObjectsServer;
 use proto::trash::v1::trash_server::TrashServer;
 use server::control::{Limits, Routes, serve};
 
-use data::Node;
-use world::World;
+use data::{GetFault, Node, PutFault};
+use world::{Fault, World};
 
 pub(crate) const CLUSTER_NAME: &str = "alpha";
 
@@ -66,11 +66,18 @@ impl Fake {
         Self::start_with(&authority, directory, supernodes, nodes).await
     }
 
+    /// Starts one supernode and `nodes` nodes, and logs a client in.
+    pub(crate) async fn start_with_client(nodes: usize) -> (Self, Client) {
+        let fake = Self::start(1, nodes).await;
+        let client = fake.client().await;
+        (fake, client)
+    }
+
     /// Starts a fake with the same CA and node ids, but other cluster and attempt ids, to serve as a second cluster.
     pub(crate) async fn start_sibling(&self) -> Self {
         let authority = Authority::open_or_create(self.directory.path()).unwrap();
         let sibling = Self::start_with(&authority, tempfile::tempdir().unwrap(), 1, self.nodes.len()).await;
-        sibling.world.state().cluster = ClusterId::new([8; 16]);
+        sibling.world.state().cluster = [8; 16];
         sibling.world.state().next_attempt = 1000;
         sibling
     }
@@ -84,7 +91,7 @@ impl Fake {
         let supernode_identity = issue(&Role::Supernode, "s");
         let node_identity = issue(&Role::Chunkserver(CLUSTER_NAME.to_owned()), "n");
         let all = Shutdown::new();
-        let world = Arc::new(World::default());
+        let world = Arc::new(World::new());
         let mut fake_nodes = Vec::new();
         let mut member_stops = Vec::new();
         for number in 1..=nodes as u64 {
@@ -139,6 +146,47 @@ impl Fake {
         let client = Client::connect(settings).await.unwrap();
         client.login("me", "secret").await.unwrap();
         client
+    }
+
+    pub(crate) async fn client_with_limits(&self, change: impl FnOnce(&mut client::Limits)) -> Client {
+        let mut settings = self.settings();
+        change(&mut settings.limits);
+        self.client_with(settings).await
+    }
+
+    /// The sum of a counter over all nodes.
+    pub(crate) fn total(&self, counter: fn(&Node) -> &AtomicUsize) -> usize {
+        self.nodes.iter().map(|node| counter(node).load(Ordering::SeqCst)).sum()
+    }
+
+    pub(crate) fn set_get_fault(&self, fault: Option<GetFault>) {
+        self.nodes.iter().for_each(|node| *node.get_fault.lock() = fault);
+    }
+
+    pub(crate) fn set_slowness(&self, slowness: Duration) {
+        self.nodes.iter().for_each(|node| *node.slowness.lock() = slowness);
+    }
+
+    /// Queues `fault` for the next `puts` puts at every node. The client need not hit them all.
+    pub(crate) fn fail_puts(&self, fault: &PutFault, puts: usize) {
+        self.allow_unused_faults();
+        self.nodes.iter().for_each(|node| node.put_faults.lock().extend(vec![fault.clone(); puts]));
+    }
+
+    /// Queues `fault` for the next 100 calls of this name. The client need not hit them all.
+    pub(crate) fn fail_calls(&self, call: &'static str, fault: &Fault) {
+        self.allow_unused_faults();
+        (0..100).for_each(|_| self.world.inject(call, fault.clone()));
+    }
+
+    /// Makes every node lose one chunk of the file at `path`.
+    pub(crate) fn lose_chunk(&self, path: &str, index: usize) {
+        let attempt = self.world.state().files[path].receipts[index].statement.attempt;
+        self.nodes.iter().for_each(|node| node.lose_chunk(attempt));
+    }
+
+    pub(crate) fn restore_lost_chunks(&self) {
+        self.nodes.iter().for_each(|node| node.unwipe());
     }
 
     /// Lets the test queue more faults than the client hits. Its own assertions must then fail if none is hit.

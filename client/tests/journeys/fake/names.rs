@@ -11,18 +11,18 @@ use proto::names::v1::{
     BatchResolveReply, BatchResolveRequest, BatchStatReply, BatchStatRequest, Bucket, CreateUserRequest, DeleteOutcome,
     DeleteReply, DeleteRequest, Endpoint, Entry, GetUploadRequest, GroupMember, GroupStatus, HelloReply, HelloRequest,
     ListBucketsReply, ListBucketsRequest, ListReply, ListRequest, ListUsersReply, ListUsersRequest, LoginReply,
-    LoginRequest, LogoutRequest, MakeDirectoryRequest, OpenUploadRequest, Refusal, RenameRequest, ReportCacheUseReply,
-    ReportCacheUseRequest, ResolveOutcome, ResolveReply, ResolveRequest, SearchReply, SearchRequest, SetBucketRequest,
-    SetPasswordRequest, SetQuotaRequest, SetRoleRequest, SetUserEnabledRequest, StatOutcome, StatRequest, StatusReply,
-    StatusRequest, UploadSession, UploadState, UploadStatus, User, WhoAmIRequest,
+    LoginRequest, LogoutRequest, MakeDirectoryRequest, OpenUploadRequest, OrderNodeReply, OrderNodeRequest,
+    PutFilesReply, PutFilesRequest, Refusal, RenameRequest, ReportCacheUseReply, ReportCacheUseRequest, ResolveOutcome,
+    ResolveReply, ResolveRequest, RetireClusterReply, RetireClusterRequest, SearchReply, SearchRequest,
+    SetBucketRequest, SetPasswordRequest, SetQuotaRequest, SetRepairReply, SetRepairRequest, SetRoleRequest,
+    SetUserEnabledRequest, StatOutcome, StatRequest, StatusReply, StatusRequest, UploadSession, UploadState,
+    UploadStatus, User, WhoAmIRequest,
 };
 use proto::{IDEMPOTENCY_BORN_HEADER, IDEMPOTENCY_KEY_HEADER};
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
-use super::world::{State, Upload, World, idempotency_key, not_found};
-
-type Answer<T> = Result<Response<T>, Status>;
+use super::world::{Answer, State, Upload, World, idempotency_key, not_found};
 
 const TOKEN: &str = "Bearer sesame";
 
@@ -233,10 +233,7 @@ impl Names for Supernode {
         self.answer_as_leader("open upload", request, open).await
     }
 
-    async fn put_files(
-        &self,
-        request: Request<proto::names::v1::PutFilesRequest>,
-    ) -> Answer<proto::names::v1::PutFilesReply> {
+    async fn put_files(&self, request: Request<PutFilesRequest>) -> Answer<PutFilesReply> {
         self.answer_as_leader("put files", request, State::put_files).await
     }
 
@@ -271,13 +268,10 @@ impl Names for Supernode {
                 return Ok(ResolveReply { lineage, entry: Some(entry), content: Some(content), ..Default::default() });
             }
             Ok(ResolveReply {
-                part: None,
                 clusters: state.holders.clone().unwrap_or_else(|| vec![state.location()]),
                 ticket: format!("read {}", entry.version).into_bytes().into(),
                 ticket_expires_in_millis: state.ticket_life.as_millis() as u64,
                 entry: Some(entry),
-                content: None,
-                gone: false,
                 lineage,
                 ..Default::default()
             })
@@ -425,27 +419,18 @@ impl Names for Supernode {
         self.answer_as_leader("delete", request, delete).await
     }
 
-    async fn retire_cluster(
-        &self,
-        request: Request<proto::names::v1::RetireClusterRequest>,
-    ) -> Answer<proto::names::v1::RetireClusterReply> {
-        let retire = |_: &mut State, _| Ok(proto::names::v1::RetireClusterReply {});
+    async fn retire_cluster(&self, request: Request<RetireClusterRequest>) -> Answer<RetireClusterReply> {
+        let retire = |_: &mut State, _| Ok(RetireClusterReply {});
         self.answer_as_leader("retire cluster", request, retire).await
     }
 
-    async fn set_repair(
-        &self,
-        request: Request<proto::names::v1::SetRepairRequest>,
-    ) -> Answer<proto::names::v1::SetRepairReply> {
-        let set = |_: &mut State, _| Ok(proto::names::v1::SetRepairReply {});
+    async fn set_repair(&self, request: Request<SetRepairRequest>) -> Answer<SetRepairReply> {
+        let set = |_: &mut State, _| Ok(SetRepairReply {});
         self.answer_as_leader("set repair", request, set).await
     }
 
-    async fn order_node(
-        &self,
-        request: Request<proto::names::v1::OrderNodeRequest>,
-    ) -> Answer<proto::names::v1::OrderNodeReply> {
-        let order = |_: &mut State, _| Ok(proto::names::v1::OrderNodeReply::default());
+    async fn order_node(&self, request: Request<OrderNodeRequest>) -> Answer<OrderNodeReply> {
+        let order = |_: &mut State, _| Ok(OrderNodeReply::default());
         self.answer_as_leader("order node", request, order).await
     }
 

@@ -5,9 +5,7 @@ use std::sync::Arc;
 use proto::objects::{key_of_path, v1 as wire};
 use tonic::{Request, Response, Status};
 
-use super::world::World;
-
-type Answer<T> = Result<Response<T>, Status>;
+use super::world::{Answer, World};
 
 pub(crate) struct Objects(pub(crate) Arc<World>);
 

@@ -9,11 +9,9 @@ use proto::trash::v1::trash_server::Trash as Service;
 use proto::trash::v1::{
     EmptyReply, EmptyRequest, ForecastReply, ForecastRequest, Item, ListReply, ListRequest, RestoreRequest,
 };
-use tonic::{Request, Response, Status};
+use tonic::{Request, Status};
 
-use super::world::{State, World, idempotency_key, not_found};
-
-type Answer<T> = Result<Response<T>, Status>;
+use super::world::{Answer, State, World, idempotency_key, not_found};
 
 /// The number of items scanned for one page.
 const ITEMS_PER_PAGE: usize = 2;

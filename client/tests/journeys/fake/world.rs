@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use common::error::Kind;
-use common::ids::{AttemptId, ClusterId, Digest, Epoch};
+use common::ids::{AttemptId, Digest, Epoch};
 use common::time::Clock;
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
@@ -19,8 +19,9 @@ use tonic::{Response, Status};
 
 use super::accounts::Account;
 use super::data::Node;
+use crate::{CHUNK, until};
 
-const CLUSTER: ClusterId = ClusterId::new([7; 16]);
+pub(crate) type Answer<T> = Result<Response<T>, Status>;
 
 #[derive(Default)]
 pub(crate) struct World {
@@ -28,6 +29,7 @@ pub(crate) struct World {
     pub(crate) nodes: OnceLock<Vec<Arc<Node>>>,
 }
 
+#[derive(Default)]
 pub(crate) struct State {
     /// The protocol version that the supernodes speak.
     pub(crate) protocol_version: u32,
@@ -42,7 +44,8 @@ pub(crate) struct State {
     pub(crate) cluster_leader: usize,
     /// The code of every chunk. The first nodes hold its fragments, and the next one decodes.
     pub(crate) code: Option<proto::erasure::Code>,
-    pub(crate) cluster: ClusterId,
+    /// The bytes of the cluster's id.
+    pub(crate) cluster: [u8; 16],
     /// The clusters that `resolve` returns; `None` means only the fake's own cluster.
     pub(crate) holders: Option<Vec<names::ClusterLocation>>,
     /// The cluster policy of every bucket. With synchronous replication, open uploads are reported as replicating.
@@ -106,60 +109,6 @@ pub(crate) struct State {
     pub(crate) plan_requests: Vec<proto::files::v1::PlanChunksRequest>,
 }
 
-impl Default for State {
-    fn default() -> Self {
-        Self {
-            protocol_version: proto::PROTOCOL_VERSION,
-            feature_level: proto::release::PREVIOUS_NAMES_LEVEL,
-            supernodes: Vec::new(),
-            names_leader: 0,
-            old_addresses: 0,
-            members: Vec::new(),
-            data: Vec::new(),
-            cluster_leader: 0,
-            code: None,
-            cluster: CLUSTER,
-            holders: None,
-            cluster_policy: None,
-            chunk_bytes: 2 << 20,
-            shares_chunks: false,
-            uploads: BTreeMap::new(),
-            files: BTreeMap::new(),
-            patched: None,
-            directories: vec!["/me".to_owned()],
-            many: 0,
-            metadata: BTreeMap::new(),
-            trash: Vec::new(),
-            trash_hold: String::new(),
-            next_attempt: 1,
-            delegates: BTreeMap::new(),
-            lengths: BTreeMap::new(),
-            copies: 2,
-            wipe_before_seal: VecDeque::new(),
-            publish_after_asked: 0,
-            sessions_lost: 0,
-            grants_valid_from: 0,
-            grant_number: 1,
-            grant_life: Duration::from_secs(60),
-            inline_file_bytes_max: 0,
-            aborts_in_vain: false,
-            ticket_life: Duration::from_secs(60),
-            forgets_versions: false,
-            manifest_lie: None,
-            reported: Vec::new(),
-            accounts: vec![Account::me()],
-            rights: None,
-            bucket_changes: Vec::new(),
-            renames: Vec::new(),
-            answered: BTreeMap::new(),
-            script: BTreeMap::new(),
-            allows_unused_faults: false,
-            calls: Vec::new(),
-            plan_requests: Vec::new(),
-        }
-    }
-}
-
 #[derive(Clone)]
 pub(crate) struct Upload {
     pub(crate) key: Vec<u8>,
@@ -198,6 +147,24 @@ pub(crate) enum Fault {
 }
 
 impl World {
+    pub(super) fn new() -> Self {
+        let state = State {
+            protocol_version: proto::PROTOCOL_VERSION,
+            feature_level: proto::release::PREVIOUS_NAMES_LEVEL,
+            cluster: [7; 16],
+            chunk_bytes: CHUNK as u64,
+            directories: vec!["/me".to_owned()],
+            next_attempt: 1,
+            copies: 2,
+            grant_number: 1,
+            grant_life: Duration::from_secs(60),
+            ticket_life: Duration::from_secs(60),
+            accounts: vec![Account::me()],
+            ..State::default()
+        };
+        Self { state: Mutex::new(state), nodes: OnceLock::new() }
+    }
+
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
@@ -205,6 +172,16 @@ impl World {
     /// Adds a fault for the next call of this name. Several faults form a queue.
     pub(crate) fn inject(&self, call: &'static str, fault: Fault) {
         self.state().script.entry(call).or_default().push_back(fault);
+    }
+
+    /// Refuses the next call of this name.
+    pub(crate) fn refuse(&self, call: &'static str, kind: Kind, code: &'static str) {
+        self.inject(call, Fault::Refuse(RpcError::new(kind, code, "as the test asked")));
+    }
+
+    /// Waits until `call` has arrived `times` times.
+    pub(crate) async fn wait_for(&self, call: &str, times: usize) {
+        until(|| self.count(call) >= times).await;
     }
 
     /// The names of the queues that still hold a fault.
@@ -227,7 +204,7 @@ impl World {
         &self,
         call: &'static str,
         work: impl FnOnce(&mut State) -> Result<T, RpcError>,
-    ) -> Result<Response<T>, Status> {
+    ) -> Answer<T> {
         let fault = {
             let mut state = self.state();
             state.calls.push(call);
@@ -311,7 +288,7 @@ impl State {
         self.old_addresses = self.old_addresses.saturating_sub(1);
         let members = self.members.iter().zip(&self.data).enumerate();
         names::ClusterLocation {
-            cluster_id: self.cluster.bytes().to_vec().into(),
+            cluster_id: self.cluster.to_vec().into(),
             name: super::CLUSTER_NAME.to_owned(),
             generation: 1,
             members: members
