@@ -1,9 +1,7 @@
 //! Downloads under faults: every delivered byte is correct, and bad copies are reported.
 
-use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use client::download::{ByteRange, DownloadOptions, Sink};
@@ -13,33 +11,22 @@ use common::task;
 use common::time::Clock;
 use common::units::ByteCount;
 use dbfs_tests::eventually;
+use tokio_util::io::InspectWriter;
 
 use crate::fake::Fake;
 use crate::fake::data::GetFault;
 use crate::{CHUNK, content, digest, path, store, until};
 
 /// A writer that stores the bytes in memory.
-#[derive(Clone, Default)]
+#[derive(Default)]
 struct MemoryWriter(Arc<Mutex<Vec<u8>>>);
-
-impl tokio::io::AsyncWrite for MemoryWriter {
-    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<std::io::Result<usize>> {
-        self.0.lock().unwrap().extend_from_slice(bytes);
-        Poll::Ready(Ok(bytes.len()))
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-}
 
 impl MemoryWriter {
     fn sink(&self) -> Sink {
-        Sink::writer(self.clone())
+        let stored = Arc::clone(&self.0);
+        Sink::writer(InspectWriter::new(tokio::io::sink(), move |bytes: &[u8]| {
+            stored.lock().unwrap().extend_from_slice(bytes)
+        }))
     }
 
     fn take(&self) -> Vec<u8> {
@@ -175,7 +162,7 @@ async fn a_file_of_good_chunks_in_another_order_is_refused() {
     let (fake, client, _) = with_file(3, 3 * CHUNK).await;
     fake.world.state().files.get_mut("/me/f").unwrap().digest = digest(b"another file");
     let target = fake.directory.path().join("got");
-    for sink in [Sink::file(&target), Sink::writer(MemoryWriter::default()), Sink::discard()] {
+    for sink in [Sink::file(&target), MemoryWriter::default().sink(), Sink::discard()] {
         let outcome = client.download(&path("/me/f"), sink, DownloadOptions::default()).await;
         assert!(matches!(outcome.unwrap_err(), Error::WrongDigest { .. }));
     }
@@ -393,22 +380,6 @@ async fn wrong_content_on_every_copy_fails_the_download() {
     assert!(matches!(to_writer.unwrap_err(), Error::WrongDigest { .. }));
 }
 
-struct StuckWriter;
-
-impl tokio::io::AsyncWrite for StuckWriter {
-    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, _: &[u8]) -> Poll<std::io::Result<usize>> {
-        Poll::Pending
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-}
-
 #[tokio::test]
 async fn prefetch_for_a_slow_reader_stays_within_the_window() {
     let fake = Fake::start(1, 3).await;
@@ -417,7 +388,8 @@ async fn prefetch_for_a_slow_reader_stays_within_the_window() {
     store(&client, "/me/f", &content(40 * CHUNK, 22)).await;
     let options = DownloadOptions::default();
     let (progress, stop) = (options.progress.clone(), options.shutdown.clone());
-    let task = task::spawn(async move { client.download(&path("/me/f"), Sink::writer(StuckWriter), options).await });
+    let (stuck, _unread) = tokio::io::duplex(1);
+    let task = task::spawn(async move { client.download(&path("/me/f"), Sink::writer(stuck), options).await });
     eventually("the download to begin", async || progress.now().bytes_moved > 0).await;
     Clock::real().sleep(Duration::from_millis(300)).await;
     let fetched = progress.now().bytes_moved;

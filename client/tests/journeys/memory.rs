@@ -1,36 +1,18 @@
 //! Tests that memory use stays flat (P10) during uploads from a file or a stream, and during a download to a slow
 //! reader. Each transfer is much larger than its memory limit.
 
-use std::pin::Pin;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use client::download::{DownloadOptions, Sink};
 use client::upload::Source;
 use common::path::RemotePath;
 use common::units::ByteCount;
+use tokio::io::AsyncReadExt;
 
 use crate::fake::Fake;
 
 /// The size of each transfer. Guarantee P10 covers 1.5 GiB, but a smaller size is enough to reveal unwanted buffering.
 const SIZE: u64 = 320 << 20;
-
-/// A reader of zeros, up to a length.
-struct Zeros(u64);
-
-impl tokio::io::AsyncRead for Zeros {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        _: &mut Context<'_>,
-        into: &mut tokio::io::ReadBuf<'_>,
-    ) -> Poll<std::io::Result<()>> {
-        let count = into.remaining().min(self.0 as usize);
-        into.initialize_unfilled_to(count).fill(0);
-        into.advance(count);
-        self.0 -= count as u64;
-        Poll::Ready(Ok(()))
-    }
-}
 
 /// The peak memory use of this process, in bytes.
 pub(crate) fn resident_peak() -> u64 {
@@ -78,14 +60,14 @@ async fn large_transfers() {
     let report = client.download(&path, output, DownloadOptions::default()).await.unwrap();
     assert!(report.digest_verified);
     assert_peak_memory("a download", 130 << 20);
-    upload(Source::stream(Zeros(SIZE))).await;
+    upload(Source::stream(tokio::io::repeat(0).take(SIZE))).await;
     // The limit allows for the memory used so far plus two chunks of 64 MiB. A third chunk would exceed it.
     assert_peak_memory("an upload of a stream", 224 << 20);
     // Simulates a lost node: two thirds of the chunks are read back and sent again.
     fake.world.state().wipe_before_seal.push_back(vec![0]);
     // The chunks are read faster than they are sent.
     fake.set_slowness(Duration::from_millis(20));
-    upload(Source::stream(Zeros(SIZE))).await;
+    upload(Source::stream(tokio::io::repeat(0).take(SIZE))).await;
     assert!(fake.world.count("locate chunk") >= 3);
     // The limit allows for two chunks plus the frames being read back from the copies. A third chunk would exceed it.
     assert_peak_memory("an upload of a stream that lost copies", 264 << 20);

@@ -5,12 +5,16 @@ use std::io::Write;
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
+use std::task::Poll;
 use std::time::Duration;
 
+use bytes::Bytes;
 use client::upload::{Source, UploadReceipt};
 use client::{Client, Error};
 use common::error::Kind;
 use dbfs_tests::eventually;
+use tokio::io::AsyncReadExt;
+use tokio_util::io::StreamReader;
 
 use crate::fake::Fake;
 use crate::user::User;
@@ -135,31 +139,14 @@ async fn a_pipe_is_refused_by_every_command_that_takes_a_file() {
     assert_eq!(error.unwrap_err().kind(), Kind::Invalid);
 }
 
-/// A reader that returns some bytes and then panics.
-struct PanickingReader(usize);
-
-impl tokio::io::AsyncRead for PanickingReader {
-    fn poll_read(
-        mut self: std::pin::Pin<&mut Self>,
-        _: &mut std::task::Context<'_>,
-        into: &mut tokio::io::ReadBuf<'_>,
-    ) -> std::task::Poll<std::io::Result<()>> {
-        assert!(self.0 > 0, "the reader fell over");
-        let count = self.0.min(into.remaining());
-        into.put_slice(&vec![1; count]);
-        self.0 -= count;
-        std::task::Poll::Ready(Ok(()))
-    }
-}
-
 #[tokio::test]
 async fn panic_in_the_source_aborts_the_upload_with_a_fatal_error() {
     for length in [0, 10, CHUNK, 3 * CHUNK + 9] {
         let (fake, client) = Fake::start_with_client(3).await;
-        let error = client
-            .upload(Source::stream(PanickingReader(length)), &path("/me/f"), Default::default())
-            .await
-            .unwrap_err();
+        let panic =
+            futures::stream::poll_fn(|_| -> Poll<Option<std::io::Result<Bytes>>> { panic!("the reader fell over") });
+        let source = Source::stream(tokio::io::repeat(1).take(length as u64).chain(StreamReader::new(panic)));
+        let error = client.upload(source, &path("/me/f"), Default::default()).await.unwrap_err();
         assert_eq!((error.code(), error.kind()), ("E_PANIC", Kind::Fatal), "{length}: {error:?}");
         let ended = cli::output::failure::Failure::from(error);
         assert_eq!(ended.exit.number(), 1);

@@ -1,9 +1,11 @@
 //! Tests uploads under faults. An acknowledged upload exists exactly once, a failed upload never appears, and the
 //! client reports which of the two happened.
 
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use client::Error;
 use client::upload::{Condition, OnInterrupt, ResumeState, Source, UploadOptions};
 use common::error::Kind;
@@ -12,6 +14,8 @@ use common::task;
 use common::time::Clock;
 use common::units::ByteCount;
 use dbfs_tests::eventually;
+use tokio::io::AsyncReadExt;
+use tokio_util::io::{InspectReader, StreamReader};
 
 use crate::fake::Fake;
 use crate::fake::data::PutFault;
@@ -252,7 +256,7 @@ async fn a_new_cluster_leader_gets_the_seal() {
     let fake = Fake::start(1, 3).await;
     fake.world.state().cluster_leader = 1;
     let client = fake.client().await;
-    let world = std::sync::Arc::clone(&fake.world);
+    let world = Arc::clone(&fake.world);
     let moved = task::spawn(async move {
         world.wait_for("plan chunks", 1).await;
         world.state().cluster_leader = 2;
@@ -404,7 +408,7 @@ async fn file_modified_during_upload_is_refused() {
     let file = fake.directory.path().join("source");
     std::fs::write(&file, content(8 * CHUNK, 11)).unwrap();
     fake.set_slowness(Duration::from_millis(30));
-    let world = std::sync::Arc::clone(&fake.world);
+    let world = Arc::clone(&fake.world);
     let changed = file.clone();
     let vandal = task::spawn(async move {
         world.wait_for("plan chunks", 1).await;
@@ -429,49 +433,15 @@ async fn unreadable_source_is_reported_before_the_upload_opens() {
     assert_eq!(fake.world.count("open upload"), 0);
 }
 
-/// A reader that returns some bytes and then fails.
-struct FailingReader(usize);
-
-impl tokio::io::AsyncRead for FailingReader {
-    fn poll_read(
-        mut self: std::pin::Pin<&mut Self>,
-        _: &mut std::task::Context<'_>,
-        into: &mut tokio::io::ReadBuf<'_>,
-    ) -> std::task::Poll<std::io::Result<()>> {
-        if self.0 == 0 {
-            return std::task::Poll::Ready(Err(std::io::Error::other("the pipe burst")));
-        }
-        let count = self.0.min(into.remaining());
-        into.put_slice(&vec![1; count]);
-        self.0 -= count;
-        std::task::Poll::Ready(Ok(()))
-    }
-}
-
 #[tokio::test]
 async fn a_stream_that_fails_aborts_with_its_error() {
     for length in [0, 10, CHUNK, 3 * CHUNK + 9] {
         let (fake, client) = Fake::start_with_client(3).await;
-        let source = Source::stream(FailingReader(length));
+        let failure = futures::stream::iter([Err::<Bytes, _>(std::io::Error::other("the pipe burst"))]);
+        let source = Source::stream(tokio::io::repeat(1).take(length as u64).chain(StreamReader::new(failure)));
         let error = client.upload(source, &path("/me/f"), Default::default()).await.unwrap_err();
         assert!(common::error::chain(&error).contains("the pipe burst"), "{length}: {error:?}");
         assert_eq!(fake.world.count("abort upload"), 1);
-    }
-}
-
-/// An endless input that counts the bytes read.
-struct EndlessReader(std::sync::Arc<std::sync::atomic::AtomicUsize>);
-
-impl tokio::io::AsyncRead for EndlessReader {
-    fn poll_read(
-        self: std::pin::Pin<&mut Self>,
-        _: &mut std::task::Context<'_>,
-        into: &mut tokio::io::ReadBuf<'_>,
-    ) -> std::task::Poll<std::io::Result<()>> {
-        let count = into.remaining();
-        into.put_slice(&vec![1; count]);
-        self.0.fetch_add(count, Ordering::SeqCst);
-        std::task::Poll::Ready(Ok(()))
     }
 }
 
@@ -480,8 +450,11 @@ async fn a_stream_is_read_no_further_than_its_window() {
     let (fake, client) = Fake::start_with_client(3).await;
     // The nodes never acknowledge a chunk.
     fake.fail_puts(&PutFault::Silence, 9);
-    let read = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
-    let source = Source::stream(EndlessReader(std::sync::Arc::clone(&read)));
+    let read = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&read);
+    let source = Source::stream(InspectReader::new(tokio::io::repeat(1), move |bytes: &[u8]| {
+        counter.fetch_add(bytes.len(), Ordering::SeqCst);
+    }));
     let stop = Shutdown::new();
     let options = UploadOptions { shutdown: stop.clone(), ..UploadOptions::default() };
     let upload = task::spawn(async move { client.upload(source, &path("/me/f"), options).await });
