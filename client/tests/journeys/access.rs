@@ -58,11 +58,11 @@ async fn upload_with_a_revoked_key_fails_definitely_unless_a_seal_was_sent() {
 #[tokio::test]
 async fn key_in_the_environment_overrides_the_profile_and_needs_none() {
     let user = User::new().await;
-    let (home, id, secret) =
-        (("HOME", user.home.path().to_str().unwrap()), (ACCESS_KEY_ID, "id"), (SECRET_ACCESS_KEY, SECRET));
-    user.dbfs_in(Environment::of([home, id]), &["whoami"]).await.fails(2, "E_USAGE");
-    user.dbfs_in(Environment::of([home, secret]), &["whoami"]).await.fails(2, "E_USAGE");
-    user.dbfs_in(Environment::of([home, id, (SECRET_ACCESS_KEY, "wrong")]), &["whoami"]).await.fails(4, "E_LOGIN");
+    let id = (ACCESS_KEY_ID, "id");
+    let secret = (SECRET_ACCESS_KEY, SECRET);
+    user.dbfs_in(user.environment_with(&[id]), &["whoami"]).await.fails(2, "E_USAGE");
+    user.dbfs_in(user.environment_with(&[secret]), &["whoami"]).await.fails(2, "E_USAGE");
+    user.dbfs_in(user.environment_with(&[id, (SECRET_ACCESS_KEY, "wrong")]), &["whoami"]).await.fails(4, "E_LOGIN");
     assert_eq!(user.fake.world.count("whoami"), 0);
     let settings = user.fake.settings();
     let ca = user.write("ca.pem", settings.ca_pem.as_bytes());

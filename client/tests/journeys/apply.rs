@@ -29,17 +29,11 @@ fn count_changes(user: &User) -> usize {
     of_users + world.state().bucket_changes.len()
 }
 
-fn secret(user: &User, name: &str, text: &[u8]) -> String {
-    let path = user.write(name, text);
-    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).unwrap();
-    path
-}
-
 #[tokio::test]
 async fn apply_converges_to_the_file_and_is_idempotent() {
     let user = User::new().await;
     let file = user.write("installation.yaml", FILE.as_bytes());
-    secret(&user, "ada.password", b"good enough\n");
+    user.write_secret("ada.password", b"good enough\n");
     let plan = user.dbfs(&["apply", "-n", "-f", &file]).await.succeeds();
     let expected = "\
 create     user ada: quota 1 GiB, enabled false
@@ -86,9 +80,9 @@ unchanged  bucket me
 #[tokio::test]
 async fn invalid_file_is_refused_before_any_change() {
     let user = User::new().await;
-    let password = secret(&user, "password", b"good enough\n");
-    secret(&user, "empty", b"\n");
-    secret(&user, "short", b"1234567\n");
+    let password = user.write_secret("password", b"good enough\n");
+    user.write_secret("empty", b"\n");
+    user.write_secret("short", b"1234567\n");
     let open = user.write("open", b"good enough\n");
     std::fs::set_permissions(&open, std::fs::Permissions::from_mode(0o644)).unwrap();
     let add = format!("users:\n- {{name: ada, password_file: {password}}}\n");
@@ -134,7 +128,7 @@ async fn invalid_file_is_refused_before_any_change() {
 #[tokio::test]
 async fn apply_after_a_partial_failure_makes_the_remaining_changes() {
     let user = User::new().await;
-    secret(&user, "ada.password", b"good enough\n");
+    user.write_secret("ada.password", b"good enough\n");
     let file = user.write("installation.yaml", FILE.as_bytes());
     // Fails the run after it has created the user, but before it has disabled the user.
     user.fake.world.refuse("enable user", Kind::Full, "E_NO_SPACE");

@@ -12,18 +12,37 @@ use crate::fake::data::PutFault;
 use crate::fake::world::Fault;
 use crate::{CHUNK, content, digest, path, put, until};
 
-/// Interrupts an upload after some chunks were acknowledged, and returns its resume state.
-async fn interrupt_upload(fake: &Fake, client: &Client, bytes: &[u8]) -> ResumeState {
+/// Uploads `bytes`, interrupts the upload once `is_due`, and returns its resume state.
+pub(crate) async fn interrupt_when(
+    client: &Client,
+    bytes: &[u8],
+    is_due: impl Fn(&ResumeState) -> bool,
+) -> ResumeState {
     let options = UploadOptions { on_interrupt: OnInterrupt::Keep, ..UploadOptions::default() };
-    let (stop, checkpoint) = (options.shutdown.clone(), options.checkpoint.clone());
-    fake.set_slowness(Duration::from_millis(30));
+    let stop = options.shutdown.clone();
+    let checkpoint = options.checkpoint.clone();
     let (ended, ()) = tokio::join!(put(client, bytes, options), async {
-        until(|| checkpoint.current().is_some_and(|state| state.receipts.len() >= 3)).await;
+        until(|| checkpoint.current().is_some_and(|state| is_due(&state))).await;
         stop.trigger();
     });
     assert!(matches!(ended, Err(Error::UploadInterrupted { .. })), "{ended:?}");
-    fake.set_slowness(Duration::ZERO);
     checkpoint.current().unwrap()
+}
+
+/// Interrupts an upload after some chunks were acknowledged.
+pub(crate) async fn interrupt_upload(fake: &Fake, client: &Client, bytes: &[u8]) -> ResumeState {
+    fake.set_slowness(Duration::from_millis(30));
+    let state = interrupt_when(client, bytes, |state| state.receipts.len() >= 3).await;
+    fake.set_slowness(Duration::ZERO);
+    state
+}
+
+/// Interrupts an upload that is sealed, but not yet published.
+pub(crate) async fn interrupt_sealed_upload(fake: &Fake, client: &Client, bytes: &[u8]) -> ResumeState {
+    fake.world.state().publish_after_asked = 1_000_000;
+    let state = interrupt_when(client, bytes, |_| fake.world.count("get outcome") > 0).await;
+    fake.world.state().publish_after_asked = 0;
+    state
 }
 
 /// A receipt is valid only for the chunk that was sent, and only with every planned copy (P1).
@@ -116,20 +135,10 @@ async fn interrupted_retry_of_a_published_upload_is_reported_as_interrupted() {
 #[tokio::test]
 async fn key_published_with_other_content_is_not_resumable() {
     let (fake, client) = Fake::start_with_client(3).await;
-    let options = || UploadOptions { on_interrupt: OnInterrupt::Keep, ..UploadOptions::default() };
-    let first = options();
-    let (stop, checkpoint) = (first.shutdown.clone(), first.checkpoint.clone());
-    // The upload is sealed, but stays unpublished until `publish_after_asked` is reset.
-    fake.world.state().publish_after_asked = 1_000_000;
-    let (ended, ()) = tokio::join!(put(&client, b"one", first), async {
-        fake.world.wait_for("get outcome", 1).await;
-        stop.trigger();
-    });
-    ended.unwrap_err();
-    fake.world.state().publish_after_asked = 0;
+    let state = interrupt_sealed_upload(&fake, &client, b"one").await;
     fake.world.inject("seal", Fault::LoseAnswer);
     fake.world.refuse("seal", Kind::Fatal, "E_BROKEN");
-    let second = UploadOptions { key: Some(checkpoint.current().unwrap().key), ..options() };
+    let second = UploadOptions { key: Some(state.key), on_interrupt: OnInterrupt::Keep, ..UploadOptions::default() };
     let error = put(&client, b"two", second).await.unwrap_err();
     assert_eq!(error.code(), "E_NOT_RESUMABLE", "{error:?}");
     assert_eq!(fake.world.state().files["/me/f"].digest, digest(b"one"));

@@ -2,10 +2,7 @@
 
 use std::path::Path;
 
-use cli::options::Environment;
 use common::error::Kind;
-use common::shutdown::Shutdown;
-use dbfs_tests::eventually;
 use proto::error::RpcError;
 use serde_json::Value;
 
@@ -26,16 +23,11 @@ async fn login_that_cannot_be_saved_applies_to_the_current_command() {
     std::fs::create_dir(&lock).unwrap();
     let ended = user.dbfs(&["whoami", "--json"]).await;
     assert!(ended.err.contains("applies only to this command"), "{ended:?}");
-    let said = ended.succeeds();
-    let said: Value = serde_json::from_str(&said).unwrap();
-    assert_eq!(said["name"], "me");
+    assert_eq!(ended.json()["name"], "me");
     // If the profile has no password, the command reads it from the environment.
     std::fs::remove_dir(&lock).unwrap();
     user.save_profile(None, None);
-    let mut pairs: Vec<(String, String)> = user.environment().pairs().collect();
-    pairs.push(("DBFS_PASSWORD".to_owned(), "secret".to_owned()));
-    let pairs = pairs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-    user.dbfs_in(Environment::of(pairs), &["whoami"]).await.succeeds();
+    user.dbfs_in(user.environment_with(&[("DBFS_PASSWORD", "secret")]), &["whoami"]).await.succeeds();
 }
 
 /// The fake installation reports no cluster, so its status is `unavailable`.
@@ -66,8 +58,7 @@ async fn file_round_trips_through_upload_and_download() {
     assert_eq!(std::fs::read(&to).unwrap(), bytes);
     user.dbfs(&["download", "--range", "10-19", "/me/film.mov", &to]).await.succeeds();
     assert_eq!(std::fs::read(&to).unwrap(), bytes[10..20]);
-    let place = user.dbfs(&["placement", "--json", "/me/film.mov"]).await.succeeds();
-    let place: Value = serde_json::from_str(&place).unwrap();
+    let place = user.dbfs(&["placement", "--json", "/me/film.mov"]).await.json();
     assert_eq!(place["chunks"][2]["copies"].as_array().unwrap().len(), 2);
 }
 
@@ -88,8 +79,7 @@ async fn upload_that_waits_says_why() {
 #[tokio::test]
 async fn download_and_cat_warn_about_a_damaged_copy() {
     let user = User::new().await;
-    let source = user.write("a", b"text\n");
-    user.dbfs(&["upload", &source, "/me/a"]).await.succeeds();
+    user.upload("/me/a", b"text\n").await;
     let to = user.local("b");
     for command in [&["download", "/me/a", &to][..], &["cat", "/me/a"]] {
         let mut is_told = false;
@@ -107,8 +97,7 @@ async fn download_and_cat_warn_about_a_damaged_copy() {
 #[tokio::test]
 async fn skip_damaged_reports_the_missing_ranges() {
     let user = User::new().await;
-    let source = user.write("a", &content(5 << 20, 1));
-    user.dbfs(&["upload", &source, "/me/a"]).await.succeeds();
+    user.upload("/me/a", &content(5 << 20, 1)).await;
     user.fake.lose_chunk("/me/a", 1);
     let to = user.local("b");
     user.dbfs(&["download", "/me/a", &to]).await.fails(5, "E_CHUNK_NOT_READABLE");
@@ -125,8 +114,7 @@ async fn skip_damaged_reports_the_missing_ranges() {
 #[tokio::test]
 async fn a_file_is_printed_as_often_as_it_is_named() {
     let user = User::new().await;
-    let source = user.write("a", b"text\n");
-    user.dbfs(&["upload", &source, "/me/a"]).await.succeeds();
+    user.upload("/me/a", b"text\n").await;
     user.dbfs(&["cat", "/me/a", "/me/a"]).await.succeeds();
     assert_eq!(user.fake.world.count("resolve"), 2);
 }
@@ -187,8 +175,7 @@ async fn upload_and_update_enforce_their_conditions() {
     user.dbfs(&["update", &old, "/me/f"]).await.fails(3, "E_NOT_FOUND");
     user.dbfs(&["upload", "--if-none-match", &old, "/me/f"]).await.succeeds();
     user.dbfs(&["upload", "--if-none-match", &new, "/me/f"]).await.fails(6, "E_CONFLICT");
-    let stat = user.dbfs(&["stat", "--json", "/me/f"]).await.succeeds();
-    let stat: Value = serde_json::from_str(&stat).unwrap();
+    let stat = user.dbfs(&["stat", "--json", "/me/f"]).await.json();
     let version = stat["version"].as_u64().unwrap();
     user.dbfs(&["update", "--if-match", "7", &new, "/me/f"]).await.fails(6, "E_VERSION");
     let said = user.dbfs(&["update", "--if-match", &version.to_string(), &new, "/me/f"]).await.succeeds();
@@ -200,11 +187,7 @@ async fn upload_and_update_enforce_their_conditions() {
 
 #[tokio::test]
 async fn names_are_listed_searched_moved_and_deleted() {
-    let user = User::new().await;
-    let file = user.write("f", b"12345");
-    for name in ["/me/a.txt", "/me/b.txt", "/me/c.log"] {
-        user.dbfs(&["upload", &file, name]).await.succeeds();
-    }
+    let user = User::with_remote_files(&["/me/a.txt", "/me/b.txt", "/me/c.log"]).await;
     assert_eq!(user.dbfs(&["list", "/me"]).await.succeeds(), "a.txt\nb.txt\nc.log\n");
     assert_eq!(user.dbfs(&["list"]).await.succeeds(), "/me/a.txt\n/me/b.txt\n/me/c.log\n");
     let long = user.dbfs(&["list", "-l", "/me"]).await.succeeds();
@@ -267,8 +250,7 @@ async fn first_login_pins_the_verified_fingerprint() {
     let settings = user.fake.settings();
     let address = settings.supernodes[0].clone();
     let fingerprint = common::tls::fingerprint(&settings.ca_pem).unwrap();
-    let environment =
-        |password: &str| Environment::of([("HOME", user.home.path().to_str().unwrap()), ("DBFS_PASSWORD", password)]);
+    let environment = |password: &str| user.environment_with(&[("DBFS_PASSWORD", password)]);
     let login = ["login", &address, "--user", "me", "--as", "lab"];
     // The command cannot ask for confirmation without a terminal.
     let asked = user.dbfs_in(environment("secret"), &login).await;
@@ -282,8 +264,7 @@ async fn first_login_pins_the_verified_fingerprint() {
     user.dbfs_in(environment("guess"), &right).await.fails(4, "E_LOGIN");
     assert!(user.store().load().unwrap().profiles.is_empty());
     user.dbfs_in(environment("secret"), &right).await.succeeds();
-    let whoami = user.dbfs(&["whoami", "--json"]).await.succeeds();
-    assert_eq!(serde_json::from_str::<Value>(&whoami).unwrap()["name"], "me");
+    assert_eq!(user.dbfs(&["whoami", "--json"]).await.json()["name"], "me");
     // The CA certificate is pinned now, so the next login does not ask.
     user.dbfs_in(environment("secret"), &["login"]).await.succeeds();
     let other = ["login", "--ca-fingerprint", "abcd"];
@@ -307,8 +288,7 @@ async fn first_login_pins_the_verified_fingerprint() {
 async fn a_new_password_keeps_the_profile_that_set_it_logged_in() {
     let user = User::without_profile(Fake::start(1, 1).await);
     user.save_profile(Some("sesame"), Some("old"));
-    let home = user.home.path().to_str().unwrap().to_owned();
-    let new = Environment::of([("HOME", home.as_str()), ("DBFS_NEW_PASSWORD", "secret")]);
+    let new = user.environment_with(&[("DBFS_NEW_PASSWORD", "secret")]);
     user.dbfs_in(new, &["user", "passwd"]).await.succeeds();
     assert_eq!(user.fake.world.count("login"), 1);
     assert_eq!(user.store().load().unwrap().profiles["lab"].password.as_deref(), Some("secret"));
@@ -322,11 +302,10 @@ async fn only_a_local_profile_logs_in_again_by_itself() {
     user.save_profile(Some("old"), Some("secret"));
     user.dbfs(&["whoami"]).await.succeeds();
     assert_eq!(user.store().load().unwrap().profiles["lab"].token.as_deref(), Some("sesame"));
-    let home = user.home.path().to_str().unwrap().to_owned();
     user.save_profile(None, None);
-    let by_environment = Environment::of([("HOME", home.as_str()), ("DBFS_USER", "me"), ("DBFS_PASSWORD", "secret")]);
+    let by_environment = user.environment_with(&[("DBFS_USER", "me"), ("DBFS_PASSWORD", "secret")]);
     user.dbfs_in(by_environment, &["whoami"]).await.succeeds();
-    let by_token = Environment::of([("HOME", home.as_str()), ("DBFS_TOKEN", "sesame")]);
+    let by_token = user.environment_with(&[("DBFS_TOKEN", "sesame")]);
     user.dbfs_in(by_token, &["whoami"]).await.succeeds();
 }
 
@@ -359,27 +338,4 @@ async fn saved_login_does_not_replace_incomplete_credentials() {
     let named = user.dbfs_in(with("DBFS_USER=bob"), &["whoami", "--profile", "lab"]).await;
     assert!(named.err.contains("DBFS_USER is set without DBFS_PASSWORD"), "{named:?}");
     named.succeeds();
-}
-
-#[tokio::test]
-async fn interrupted_large_upload_resumes() {
-    let mut user = User::new().await;
-    user.fake.world.state().chunk_bytes = 4 << 20;
-    let bytes = content((64 << 20) + 1, 9);
-    let source = user.write("large", &bytes);
-    let stop = async {
-        eventually("the upload to begin", async || user.fake.world.count("plan chunks") > 0).await;
-        user.shutdown.trigger();
-    };
-    let upload = ["upload", &source, "/me/large"];
-    let (ended, ()) = tokio::join!(user.dbfs(&upload), stop);
-    ended.fails(130, "E_INTERRUPTED");
-    assert!(!user.fake.world.state().files.contains_key("/me/large"));
-    user.shutdown = Shutdown::new();
-    let receipt = user.dbfs(&["upload", "--json", &source, "/me/large"]).await.json_objects();
-    assert_eq!(receipt[0]["chunks"], 17);
-    assert_eq!(receipt[0]["digest"].as_str(), Some(blake3::hash(&bytes).to_string().as_str()));
-    assert_eq!(user.fake.world.state().uploads.len(), 1, "the same upload was continued");
-    let left = std::fs::read_dir(user.home.path().join(".local/state/dbfs/uploads")).unwrap();
-    assert_eq!(left.count(), 0);
 }

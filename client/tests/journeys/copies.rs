@@ -17,15 +17,11 @@ const LARGE: usize = 5 << 20;
 async fn user_with_files(small: &[&str]) -> User {
     let user = User::new().await;
     user.fake.world.state().directories.push("/you".to_owned());
-    user.dbfs(&["upload", &user.write("large", &content(LARGE, 1)), "/me/d/large"]).await.succeeds();
+    user.upload("/me/d/large", &content(LARGE, 1)).await;
     for path in small {
-        user.dbfs(&["upload", &user.write("small", path.as_bytes()), path]).await.succeeds();
+        user.upload(path, path.as_bytes()).await;
     }
     user
-}
-
-fn files(user: &User) -> Vec<String> {
-    user.fake.world.state().files.keys().cloned().collect()
 }
 
 #[tokio::test]
@@ -39,7 +35,7 @@ async fn source_that_fails_after_its_first_chunks_is_not_published_or_deleted() 
     set_digest(digest(&content(LARGE, 1)));
     user.fake.set_get_fault(Some(GetFault::FlipByte));
     user.dbfs(&["mv", "/me/d/large", "/you/"]).await.fails(8, "E_CHUNK_NOT_READABLE");
-    assert_eq!(files(&user), ["/me/d/large"]);
+    assert_eq!(user.remote_files(), ["/me/d/large"]);
     assert_eq!(user.fake.world.count("delete"), 0);
 }
 
@@ -51,11 +47,11 @@ async fn repeated_move_completes_without_copying_again() {
     let ended = user.dbfs(&command).await;
     ended.fails(9, "E_PARTIAL");
     assert!(ended.err.contains("but not deleted: not now"), "{ended:?}");
-    assert_eq!(files(&user).len(), 4, "one file is in both buckets");
+    assert_eq!(user.remote_files().len(), 4, "one file is in both buckets");
     let uploads = user.fake.world.state().uploads.len();
     // One of the two sources is gone.
     user.dbfs(&command).await.succeeds();
-    assert_eq!(files(&user), ["/you/d/e/f", "/you/d/large", "/you/g"]);
+    assert_eq!(user.remote_files(), ["/you/d/e/f", "/you/d/large", "/you/g"]);
     assert_eq!(user.fake.world.state().uploads.len(), uploads);
     user.dbfs(&["download", "/you/d/large", &user.local("back")]).await.succeeds();
     assert!(std::fs::read(user.local("back")).unwrap() == content(LARGE, 1));
@@ -72,16 +68,16 @@ async fn source_that_changes_during_its_move_is_kept() {
     });
     let (ended, ()) = tokio::join!(user.dbfs(&["mv", "/me/d/large", "/you/"]), change);
     assert_eq!(ended.result.unwrap_err().exit.number(), 6);
-    assert_eq!(files(&user), ["/me/d/large", "/you/large"]);
+    assert_eq!(user.remote_files(), ["/me/d/large", "/you/large"]);
 }
 
 #[tokio::test]
 async fn move_onto_a_different_file_changes_nothing_without_replace() {
     let user = user_with_files(&["/me/d/f", "/you/d/f"]).await;
     user.dbfs(&["mv", "/me/d", "/you/"]).await.fails(6, "E_EXISTS");
-    assert_eq!(files(&user), ["/me/d/f", "/me/d/large", "/you/d/f"]);
+    assert_eq!(user.remote_files(), ["/me/d/f", "/me/d/large", "/you/d/f"]);
     user.dbfs(&["mv", "--replace", "/me/d", "/you/"]).await.succeeds();
-    assert_eq!(files(&user), ["/you/d/f", "/you/d/large"]);
+    assert_eq!(user.remote_files(), ["/you/d/f", "/you/d/large"]);
 }
 
 #[tokio::test]

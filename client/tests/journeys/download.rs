@@ -1,10 +1,10 @@
 //! Downloads under faults: every delivered byte is correct, and bad copies are reported.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use client::download::{ByteRange, DownloadOptions, Sink};
+use client::download::{ByteRange, DownloadOptions, DownloadReport, Sink};
 use client::{Client, Error};
 use common::error::Kind;
 use common::task;
@@ -39,6 +39,14 @@ async fn with_file(nodes: usize, length: usize) -> (Fake, Client, Vec<u8>) {
     let bytes = content(length, 21);
     store(&client, "/me/f", &bytes).await;
     (fake, client, bytes)
+}
+
+/// Streams `/me/f`, and checks that it has `bytes`.
+async fn read_back(client: &Client, bytes: &[u8]) -> DownloadReport {
+    let memory = MemoryWriter::default();
+    let report = client.download(&path("/me/f"), memory.sink(), DownloadOptions::default()).await.unwrap();
+    assert!(memory.take() == bytes);
+    report
 }
 
 fn names_in(fake: &Fake) -> Vec<String> {
@@ -122,10 +130,7 @@ async fn copies_that_cannot_be_read_are_reported_to_their_cluster() {
             _ => fake.nodes[0].down.store(true, Ordering::SeqCst),
         }
         let bad = dbfs_tests::eventually("a read from the faulty node", async || {
-            let memory = MemoryWriter::default();
-            let report = client.download(&path("/me/f"), memory.sink(), Default::default()).await.unwrap();
-            assert!(memory.take() == bytes);
-            Some(report.bad.len()).filter(|bad| *bad > 0)
+            Some(read_back(&client, &bytes).await.bad.len()).filter(|bad| *bad > 0)
         })
         .await;
         client.finish_reports().await;
@@ -173,9 +178,7 @@ async fn a_file_of_good_chunks_in_another_order_is_refused() {
 async fn a_copy_that_breaks_in_the_middle_is_continued_elsewhere() {
     let (fake, client, bytes) = with_file(3, 6 * CHUNK).await;
     *fake.nodes[0].get_fault.lock() = Some(GetFault::BreakAfterFirst);
-    let memory = MemoryWriter::default();
-    let report = client.download(&path("/me/f"), memory.sink(), DownloadOptions::default()).await.unwrap();
-    assert_eq!(digest(&memory.take()), digest(&bytes));
+    let report = read_back(&client, &bytes).await;
     assert!(report.bad.iter().all(|bad| bad.node.get() == 1 && bad.kind == Kind::Retry));
     assert!(fake.nodes[0].gets.load(Ordering::SeqCst) > 0);
 }
@@ -186,9 +189,7 @@ async fn a_node_that_is_gone_is_asked_last() {
     fake.nodes[2].down.store(true, Ordering::SeqCst);
     // The node would still answer once on each open connection of the old client.
     let client = fake.client().await;
-    let memory = MemoryWriter::default();
-    let report = client.download(&path("/me/f"), memory.sink(), DownloadOptions::default()).await.unwrap();
-    assert!(memory.take() == bytes);
+    let report = read_back(&client, &bytes).await;
     assert!(!report.bad.is_empty() && report.bad.iter().all(|bad| bad.node.get() == 3));
 }
 
@@ -200,12 +201,7 @@ async fn hung_node_does_not_block_reads() {
     let bytes = content(12 * CHUNK, 23);
     store(&client, "/me/f", &bytes).await;
     let read = async || {
-        let memory = MemoryWriter::default();
-        let file = path("/me/f");
-        let download = client.download(&file, memory.sink(), DownloadOptions::default());
-        let report = Clock::real().timeout(Duration::from_secs(60), download).await;
-        assert!(memory.take() == bytes);
-        report.expect("the read to end").unwrap()
+        Clock::real().timeout(Duration::from_secs(60), read_back(&client, &bytes)).await.expect("the read to end")
     };
     // This first read opens connections to every node.
     read().await;
@@ -236,9 +232,7 @@ async fn cluster_is_found_after_its_addresses_change() {
         if upload {
             store(&client, "/me/g", &bytes).await;
         } else {
-            let memory = MemoryWriter::default();
-            client.download(&path("/me/f"), memory.sink(), DownloadOptions::default()).await.unwrap();
-            assert!(memory.take() == bytes);
+            read_back(&client, &bytes).await;
         }
     }
 }
@@ -252,11 +246,9 @@ async fn expired_grants_are_renewed() {
         let mut state = world.state();
         state.grants_valid_from = state.grant_number + 1;
     });
-    let memory = MemoryWriter::default();
-    let report = client.download(&path("/me/f"), memory.sink(), DownloadOptions::default()).await.unwrap();
+    let report = read_back(&client, &bytes).await;
     expire.await.unwrap();
     assert!(fake.world.count("get manifest") > 2);
-    assert!(memory.take() == bytes);
     assert!(report.bad.is_empty(), "{:?}", report.bad);
 }
 
@@ -264,17 +256,13 @@ async fn expired_grants_are_renewed() {
 async fn nodes_that_do_not_know_the_leaders_key_yet_are_waited_for() {
     let (fake, client, bytes) = with_file(2, CHUNK).await;
     fake.set_get_fault(Some(GetFault::KeyUnknown));
-    let memory = MemoryWriter::default();
-    let file = path("/me/f");
-    let download = client.download(&file, memory.sink(), DownloadOptions::default());
     let heard = async {
         // Waits until the client has retried beyond the point at which it gives up on corrupt copies.
         until(|| fake.total(|node| &node.gets) >= 12).await;
         fake.set_get_fault(None);
     };
-    let (report, ()) = tokio::join!(download, heard);
-    assert!(memory.take() == bytes);
-    assert!(report.unwrap().bad.is_empty());
+    let (report, ()) = tokio::join!(read_back(&client, &bytes), heard);
+    assert!(report.bad.is_empty());
 }
 
 #[tokio::test]
@@ -411,13 +399,11 @@ async fn interrupted_download_resumes_from_its_part_file() {
     assert_eq!(names_in(&fake).len(), 1);
     assert!(!target.exists());
     fake.restore_lost_chunks();
-    let moved = AtomicUsize::new(0);
     let options = resume();
     let progress = options.progress.clone();
     let report = client.download(&path("/me/f"), Sink::file(&target), options).await.unwrap();
-    moved.store(progress.now().bytes_moved as usize, Ordering::SeqCst);
     assert!(report.resumed.get() >= CHUNK as u64, "{report:?}");
-    assert_eq!(moved.load(Ordering::SeqCst) as u64 + report.resumed.get(), bytes.len() as u64);
+    assert_eq!(progress.now().bytes_moved + report.resumed.get(), bytes.len() as u64);
     assert_eq!(std::fs::read(&target).unwrap(), bytes);
     assert_eq!(names_in(&fake), ["got"]);
 }

@@ -56,9 +56,9 @@ async fn count_listed(user: &User, path: &str) -> usize {
 async fn changes_complete_when_stdout_fails() {
     let (user, tree) = with_tree().await;
     let open = Closed::default();
+    let gone = || Box::new(FailingWriter(1, ErrorKind::BrokenPipe));
     let upload = |to: &'static str| [&["upload", "-r", "--json"], [tree.as_str(), to].as_slice()].concat();
-    let gone = Box::new(FailingWriter(1, ErrorKind::BrokenPipe));
-    let ended = user.dbfs_with_closed(open, gone, &upload("/me/gone")).await;
+    let ended = user.dbfs_with_closed(open, gone(), &upload("/me/gone")).await;
     assert!(ended.result.unwrap_err().is_silent());
     assert_eq!(count_listed(&user, "/me/gone").await, FILES);
     let full = Box::new(FailingWriter(1, ErrorKind::StorageFull));
@@ -67,19 +67,16 @@ async fn changes_complete_when_stdout_fails() {
     assert_eq!(count_listed(&user, "/me/full").await, FILES);
 
     let back = user.local("back");
-    let gone = Box::new(FailingWriter(1, ErrorKind::BrokenPipe));
     let arguments = ["download", "-r", "--json", "/me/gone", &back];
-    user.dbfs_with_closed(open, gone, &arguments).await;
+    user.dbfs_with_closed(open, gone(), &arguments).await;
     assert_eq!(std::fs::read_dir(&back).unwrap().count(), FILES);
 
-    let gone = Box::new(FailingWriter(1, ErrorKind::BrokenPipe));
     let arguments = ["delete", "--yes", "/me/gone/*"];
-    user.dbfs_with_closed(open, gone, &arguments).await;
+    user.dbfs_with_closed(open, gone(), &arguments).await;
     let is_left = |path: &String| path.starts_with("/me/gone/");
     assert!(!user.fake.world.state().files.keys().any(is_left));
     // A read-only command ends when the reader of its output exits.
-    let gone = Box::new(FailingWriter(1, ErrorKind::BrokenPipe));
-    let ended = user.dbfs_with_closed(open, gone, &["list", "/me/full"]).await;
+    let ended = user.dbfs_with_closed(open, gone(), &["list", "/me/full"]).await;
     assert!(ended.result.unwrap_err().is_silent());
 }
 
@@ -102,8 +99,7 @@ async fn broken_pipe_does_not_hide_a_partial_failure() {
 #[tokio::test]
 async fn transfer_with_closed_stdin_or_stdout_fails() {
     let user = User::new().await;
-    let source = user.write("a", b"content");
-    user.dbfs(&["upload", &source, "/me/a"]).await.succeeds();
+    user.upload("/me/a", b"content").await;
     let closed = Closed { stdin: true, stdout: true };
     for arguments in [&["upload", "-", "/me/a"], &["update", "-", "/me/a"]] {
         let ended = user.dbfs_with_closed(closed, Box::new(std::io::sink()), arguments).await;

@@ -4,11 +4,12 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use client::Error;
-use client::upload::{OnInterrupt, Source, UploadOptions};
+use client::upload::{Source, UploadOptions};
 use common::shutdown::Shutdown;
 use dbfs_tests::eventually;
 use proto::names::v1::UploadState;
 
+use crate::certainty::interrupt_sealed_upload;
 use crate::fake::Fake;
 use crate::user::User;
 use crate::{content, digest, path};
@@ -39,6 +40,7 @@ impl ResumedUpload {
         let arguments = ["upload", &source, "/me/large"];
         let (ended, ()) = tokio::join!(user.dbfs(&arguments), stop);
         ended.fails(130, "E_INTERRUPTED");
+        assert!(user.remote_files().is_empty());
         user.shutdown = Shutdown::new();
         let places = std::fs::read_dir(user.home.path().join(".local/state/dbfs/uploads")).unwrap();
         let states: Vec<PathBuf> = places.map(|entry| entry.unwrap().path()).collect();
@@ -72,6 +74,16 @@ impl ResumedUpload {
     }
 }
 
+#[tokio::test]
+async fn interrupted_large_upload_resumes() {
+    let story = ResumedUpload::begin().await;
+    let (receipt, _) = story.rerun().await;
+    assert_eq!(receipt["chunks"], 9);
+    assert_eq!(receipt["digest"].as_str(), Some(blake3::hash(&story.bytes).to_string().as_str()));
+    assert_eq!(story.user.fake.world.state().uploads.len(), 1, "the same upload was continued");
+    assert_eq!(std::fs::read_dir(story.state.parent().unwrap()).unwrap().count(), 0);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn earlier_upload_is_reused_only_if_remote_and_local_content_match() {
     let mut story = ResumedUpload::begin().await;
@@ -83,8 +95,7 @@ async fn earlier_upload_is_reused_only_if_remote_and_local_content_match() {
     let (receipt, err) = story.rerun().await;
     assert_eq!((receipt["version"].as_u64(), err.as_str()), (Some(version), ""));
     // Another file has replaced the remote file, so the local file is uploaded again.
-    let other = story.user.write("other", b"other");
-    story.user.dbfs(&["upload", &other, "/me/large"]).await.succeeds();
+    story.user.upload("/me/large", b"other").await;
     let (_, err) = story.rerun().await;
     assert!(err.contains("has changed since"), "{err}");
     assert_eq!(story.current_version().1, digest(&story.bytes));
@@ -158,19 +169,7 @@ async fn published_key_succeeds_again_only_with_the_same_content() {
 async fn sealed_upload_resumes_only_with_the_same_content() {
     let (fake, client) = Fake::start_with_client(3).await;
     let mut bytes = content(5 << 20, 3);
-    let options = UploadOptions { on_interrupt: OnInterrupt::Keep, ..UploadOptions::default() };
-    let (stop, checkpoint) = (options.shutdown.clone(), options.checkpoint.clone());
-    // The upload is sealed, but stays unpublished until `publish_after_asked` is reset.
-    fake.world.state().publish_after_asked = 1_000_000;
-    let to = path("/me/f");
-    let upload = client.upload(Source::bytes(bytes.clone()), &to, options);
-    let (ended, ()) = tokio::join!(upload, async {
-        fake.world.wait_for("get outcome", 1).await;
-        stop.trigger();
-    });
-    ended.unwrap_err();
-    fake.world.state().publish_after_asked = 0;
-    let state = checkpoint.current().unwrap();
+    let state = interrupt_sealed_upload(&fake, &client, &bytes).await;
     bytes[9] ^= 1;
     let other =
         client.uploads().resume(&state, Source::bytes(bytes.clone()), UploadOptions::default()).await.unwrap_err();

@@ -22,8 +22,7 @@ fn create_fifo(at: &str) {
 /// Creates a user with a file of several chunks at `/me/f`.
 async fn user(bytes: &[u8]) -> User {
     let user = User::new().await;
-    let source = user.write("source", bytes);
-    user.dbfs(&["upload", &source, "/me/f"]).await.succeeds();
+    user.upload("/me/f", bytes).await;
     user
 }
 

@@ -3,14 +3,14 @@
 
 use std::io::Write;
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use client::Error;
 use client::upload::{Source, UploadReceipt};
-use client::{Client, Error};
 use common::error::Kind;
 use dbfs_tests::eventually;
 use tokio::io::AsyncReadExt;
@@ -22,15 +22,8 @@ use crate::{CHUNK, content, digest, path, until};
 
 /// Uploads a file of several chunks. Calls `harm` on the file once the first node has stored a chunk and other chunks
 /// are in flight.
-async fn modify_during_upload(harm: impl FnOnce(&Path)) -> (Result<UploadReceipt, Error>, PathBuf, Fake) {
-    modify_during_upload_to(Fake::start(1, 3).await, harm).await
-}
-
-async fn modify_during_upload_to(
-    fake: Fake,
-    harm: impl FnOnce(&Path),
-) -> (Result<UploadReceipt, Error>, PathBuf, Fake) {
-    let client: Client = fake.client().await;
+async fn modify_during_upload(fake: &Fake, harm: impl FnOnce(&Path)) -> Result<UploadReceipt, Error> {
+    let client = fake.client().await;
     let file = fake.directory.path().join("source");
     std::fs::write(&file, content(4 * CHUNK + 5, 11)).unwrap();
     // Waits for the file system clock to tick, so that a later change gets a new timestamp.
@@ -50,8 +43,7 @@ async fn modify_during_upload_to(
         until(|| fake.nodes[0].puts.load(Ordering::SeqCst) > 0).await;
         harm(&file);
     };
-    let (result, ()) = tokio::join!(upload, vandal);
-    (result, file, fake)
+    tokio::join!(upload, vandal).0
 }
 
 #[tokio::test]
@@ -66,7 +58,7 @@ async fn metadata_change_does_not_fail_the_upload() {
         },
     ];
     for harm in harmless {
-        let (result, _, _fake) = modify_during_upload(harm).await;
+        let result = modify_during_upload(&Fake::start(1, 3).await, harm).await;
         assert_eq!(result.unwrap().digest, digest(&content(4 * CHUNK + 5, 11)));
     }
 }
@@ -84,7 +76,7 @@ async fn content_change_is_detected_even_if_mtime_is_restored() {
         }
     };
     for set_back in [false, true] {
-        let (result, _, _fake) = modify_during_upload(|file| change(file, set_back)).await;
+        let result = modify_during_upload(&Fake::start(1, 3).await, |file| change(file, set_back)).await;
         let error = result.unwrap_err();
         assert_eq!(error.code(), "E_SOURCE_CHANGED", "{set_back}: {error:?}");
     }
@@ -100,8 +92,8 @@ async fn a_file_that_grows_is_read_to_its_end() {
     for lost in [vec![], vec![1]] {
         let fake = Fake::start(1, 3).await;
         fake.world.state().wipe_before_seal.push_back(lost);
-        let (result, file, _fake) = modify_during_upload_to(fake, grow).await;
-        let (receipt, now) = (result.unwrap(), std::fs::read(file).unwrap());
+        let receipt = modify_during_upload(&fake, grow).await.unwrap();
+        let now = std::fs::read(fake.directory.path().join("source")).unwrap();
         assert_eq!(receipt.size.get(), now.len() as u64);
         assert_eq!((receipt.digest, receipt.chunks), (digest(&now), 6));
     }

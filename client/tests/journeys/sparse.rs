@@ -14,7 +14,7 @@ async fn upload_sparse(user: &User) -> Vec<u8> {
     for at in [0, 5 * MIB + 77] {
         bytes[at..at + (300 << 10)].copy_from_slice(&content(300 << 10, 1));
     }
-    user.dbfs(&["upload", &user.write("source", &bytes), "/me/f"]).await.succeeds();
+    user.upload("/me/f", &bytes).await;
     bytes
 }
 
@@ -40,7 +40,7 @@ async fn zeros_become_holes_in_new_and_resumed_downloads() {
 #[tokio::test]
 async fn no_resume_deletes_the_old_part() {
     let user = User::new().await;
-    user.dbfs(&["upload", &user.write("source", b"new"), "/me/f"]).await.succeeds();
+    user.upload("/me/f", b"new").await;
     user.write(PART, b"old");
     user.dbfs(&["download", "--no-resume", "/me/f", &user.local("to/f")]).await.succeeds();
     assert_eq!(std::fs::read(user.local("to/f")).unwrap(), b"new");

@@ -4,7 +4,6 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use cli::options::Environment;
 use common::error::Kind;
 use proto::error::RpcError;
 
@@ -12,16 +11,6 @@ use crate::fake::world::Fault;
 use crate::user::User;
 
 impl User {
-    /// Creates a user with files at these remote paths.
-    async fn with_remote_files(paths: &[&str]) -> Self {
-        let user = Self::new().await;
-        let file = user.write("seed", b"12345");
-        for path in paths {
-            user.dbfs(&["upload", &file, path]).await.succeeds();
-        }
-        user
-    }
-
     /// During the next `call`, moves the local `directory` to `moved`, and puts a link to `outside` in its place.
     fn swap_for_link_during(&self, call: &'static str, directory: &str) {
         let directory = self.local(directory);
@@ -34,8 +23,10 @@ impl User {
         self.fake.world.inject(call, Fault::Before(Arc::new(swap)));
     }
 
-    fn remote_files(&self) -> Vec<String> {
-        self.fake.world.state().files.keys().cloned().collect()
+    async fn delete_each(&self, paths: &[&str]) {
+        for path in paths {
+            self.dbfs(&["delete", path]).await.succeeds();
+        }
     }
 }
 
@@ -71,8 +62,8 @@ async fn patterns_are_reported_and_no_glob_disables_them() {
     let user = User::with_remote_files(&["/me/a[1]", "/me/a1", "/me/b1"]).await;
     let deleted = user.dbfs(&["delete", "--no-glob", "/me/a[1]", "/me/b1"]).await;
     assert!(deleted.result.is_ok() && !deleted.err.contains(NOTE), "{deleted:?}");
-    let (home, to) = (user.home.path().to_str().unwrap(), user.local("to/"));
-    let variable = |value: &str| Environment::of([("HOME", home), ("DBFS_NO_GLOB", value)]);
+    let to = user.local("to/");
+    let variable = |value: &str| user.environment_with(&[("DBFS_NO_GLOB", value)]);
     for command in [
         &["delete", "-n", "/me/a[1]"][..],
         &["mv", "-n", "/me/a[1]", "/me/new/"],
@@ -126,8 +117,7 @@ async fn a_pattern_means_the_same_to_every_command() {
     assert_eq!(user.dbfs(&included).await.succeeds().lines().count(), 2);
     user.dbfs(&["download", "-r", "--include", "[a", "/me", &user.local("x")]).await.fails(2, "E_PATTERN");
     // The command shows the matches, but cannot ask for confirmation without a terminal.
-    let asked = user.dbfs(&["delete", "/me/src/**"]).await;
-    asked.fails(2, "E_USAGE");
+    user.dbfs(&["delete", "/me/src/**"]).await.fails(2, "E_USAGE");
     let asked = user.dbfs(&["delete", "-r", "/me/src/**"]).await;
     asked.fails(2, "E_USAGE");
     assert!(asked.err.contains("  /me/src/deep/\n") && asked.err.contains("  /me/src/a.rs\n"), "{asked:?}");
@@ -242,7 +232,7 @@ async fn link_that_appears_during_a_download_is_not_followed() {
 async fn file_that_is_moved_during_the_listing_stays_in_the_mirror() {
     let user = User::new().await;
     for path in ["/me/t/b", "/me/t/c", "/me/t/d", "/me/t/z"] {
-        user.dbfs(&["upload", &user.write("source", path.as_bytes()), path]).await.succeeds();
+        user.upload(path, path.as_bytes()).await;
     }
     user.fake.world.state().rights = Some(proto::rights::Rights::ALL);
     let mirror = user.local("mirror");
@@ -383,9 +373,7 @@ async fn partial_failure_lists_done_and_failed_paths() {
 #[tokio::test]
 async fn the_trash_is_listed_restored_and_emptied() {
     let user = User::with_remote_files(&["/me/a", "/me/logs/1", "/me/logs/2", "/me/b"]).await;
-    for path in ["/me/a", "/me/logs/1", "/me/logs/2", "/me/b"] {
-        user.dbfs(&["delete", path]).await.succeeds();
-    }
+    user.delete_each(&["/me/a", "/me/logs/1", "/me/logs/2", "/me/b"]).await;
     let listed = user.dbfs(&["trash", "list", "--json"]).await.json_objects();
     let paths: Vec<_> = listed.iter().map(|item| item["path"].as_str().unwrap()).collect();
     assert_eq!(paths, ["/me/b", "/me/logs/2", "/me/logs/1", "/me/a"]);
@@ -410,12 +398,11 @@ async fn the_trash_is_listed_restored_and_emptied() {
 #[tokio::test]
 async fn the_trash_is_checked_before_anything_is_restored() {
     let user = User::with_remote_files(&["/me/a", "/me/b", "/me/c", "/me/d"]).await;
-    let file = user.write("seed", b"newer");
     for path in ["/me/a", "/me/b", "/me/a", "/me/c", "/me/d"] {
-        user.dbfs(&["upload", &file, path]).await.succeeds();
+        user.upload(path, b"newer").await;
         user.dbfs(&["delete", path]).await.succeeds();
     }
-    user.dbfs(&["upload", &file, "/me/c"]).await.succeeds();
+    user.upload("/me/c", b"newer").await;
     let listed = user.dbfs(&["trash", "list", "--json", "/me/a"]).await.json_objects();
     let ids: Vec<String> = listed.iter().map(|item| item["id"].to_string()).collect();
     for (arguments, exit, code) in [
@@ -441,11 +428,8 @@ async fn the_trash_is_checked_before_anything_is_restored() {
 #[tokio::test]
 async fn pattern_restores_all_items_without_a_conflict() {
     let user = User::with_remote_files(&["/me/a", "/me/b", "/me/c"]).await;
-    let file = user.write("seed", b"newer");
-    for path in ["/me/a", "/me/b", "/me/c"] {
-        user.dbfs(&["delete", path]).await.succeeds();
-    }
-    user.dbfs(&["upload", &file, "/me/b"]).await.succeeds();
+    user.delete_each(&["/me/a", "/me/b", "/me/c"]).await;
+    user.upload("/me/b", b"newer").await;
     let planned = user.dbfs(&["trash", "restore", "-n", "/me/*"]).await;
     planned.fails(9, "E_PARTIAL");
     assert_eq!((planned.out.as_str(), user.fake.world.count("restore")), ("/me/a\n/me/c\n", 0));
@@ -460,17 +444,14 @@ async fn pattern_restores_all_items_without_a_conflict() {
 #[tokio::test]
 async fn patterns_match_nested_items_in_the_trash() {
     let user = User::with_remote_files(&["/me/a1", "/me/a[1]", "/me/b/1", "/me/b/2", "/me/c", "/me/d", "/me/e"]).await;
-    for path in ["/me/a1", "/me/a[1]", "/me/b/1", "/me/b/2", "/me/c", "/me/d", "/me/e"] {
-        user.dbfs(&["delete", path]).await.succeeds();
-    }
+    user.delete_each(&["/me/a1", "/me/a[1]", "/me/b/1", "/me/b/2", "/me/c", "/me/d", "/me/e"]).await;
     user.dbfs(&["delete", "--permanent", "--yes", "/me/a[1]"]).await.succeeds();
     let left = |user: &User| {
         let state = user.fake.world.state();
         state.trash.iter().map(|(_, path, _)| path.clone()).collect::<Vec<_>>()
     };
     assert_eq!(left(&user), ["/me/a1", "/me/b/1", "/me/b/2", "/me/c", "/me/d", "/me/e"]);
-    let asked = user.dbfs(&["trash", "empty", "/me/[b-c]*"]).await;
-    asked.fails(2, "E_USAGE");
+    user.dbfs(&["trash", "empty", "/me/[b-c]*"]).await.fails(2, "E_USAGE");
     let asked = user.dbfs(&["trash", "empty", "/me/b/*"]).await;
     asked.fails(2, "E_USAGE");
     assert!(asked.result.unwrap_err().message.contains("/me/b/1, /me/b/2"));
@@ -515,8 +496,7 @@ async fn recursive_transfer_keeps_empty_directories_mtime_and_execute_bit() {
     let file = std::fs::File::open(&newer).unwrap();
     file.set_times(std::fs::FileTimes::new().set_modified(later)).unwrap();
     user.dbfs(&["update", &newer, "/me/tree/run"]).await.succeeds();
-    let seen = user.dbfs(&["stat", "--json", "/me/tree/run"]).await.succeeds();
-    let seen: serde_json::Value = serde_json::from_str(&seen).unwrap();
+    let seen = user.dbfs(&["stat", "--json", "/me/tree/run"]).await.json();
     assert_eq!(
         seen["metadata"],
         serde_json::json!({ "dbfs.executable": "true", "dbfs.modified-nanos": "1234567891123456789" })

@@ -1,9 +1,5 @@
 //! Files and variables with byte order marks, CRLF and UTF-16, as Windows tools write them.
 
-use std::os::unix::fs::PermissionsExt;
-
-use cli::options::Environment;
-
 use crate::user::User;
 
 fn windows(text: &str) -> String {
@@ -20,9 +16,8 @@ async fn files_saved_on_windows_are_read() {
     let profiles = user.store().path();
     std::fs::write(&profiles, windows(&std::fs::read_to_string(&profiles).unwrap())).unwrap();
     let ca = user.write("ca.pem", &utf16(&user.fake.settings().ca_pem));
-    for (name, content) in [("ada", windows("good enough\n").into_bytes()), ("bob", utf16("good enough \n"))] {
-        std::fs::set_permissions(user.write(name, &content), std::fs::Permissions::from_mode(0o600)).unwrap();
-    }
+    user.write_secret("ada", windows("good enough\n").as_bytes());
+    user.write_secret("bob", &utf16("good enough \n"));
     let users = "users:\n- name: ada\n  password_file: ada\n- name: bob\n  password_file: bob\n";
     let file = user.write("installation.yaml", &utf16(users));
     let ended = user.dbfs(&["apply", "--ca", &ca, "-f", &file]).await;
@@ -36,13 +31,10 @@ async fn files_saved_on_windows_are_read() {
 #[tokio::test]
 async fn secrets_copied_from_windows_files_log_in() {
     let user = User::new().await;
-    let home = user.home.path().to_str().unwrap();
-    let login = |name: &str, password: &str| {
-        Environment::of([("HOME", home), ("DBFS_USER", name), ("DBFS_PASSWORD", password)])
-    };
+    let login = |name: &str, password: &str| user.environment_with(&[("DBFS_USER", name), ("DBFS_PASSWORD", password)]);
     user.dbfs_in(login("me", &windows("secret\n")), &["whoami"]).await.succeeds();
     user.dbfs_in(login("marked", &windows("secret\n")), &["whoami"]).await.succeeds();
     user.dbfs_in(login("me", "wrong"), &["whoami"]).await.fails(4, "E_LOGIN");
     let token = windows("sesame \n");
-    user.dbfs_in(Environment::of([("HOME", home), ("DBFS_TOKEN", token.as_str())]), &["whoami"]).await.succeeds();
+    user.dbfs_in(user.environment_with(&[("DBFS_TOKEN", token.as_str())]), &["whoami"]).await.succeeds();
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::Error;
-use client::upload::{Condition, OnInterrupt, ResumeState, Source, UploadOptions};
+use client::upload::{Condition, ResumeState, Source, UploadOptions};
 use common::error::Kind;
 use common::shutdown::Shutdown;
 use common::task;
@@ -17,6 +17,7 @@ use dbfs_tests::eventually;
 use tokio::io::AsyncReadExt;
 use tokio_util::io::{InspectReader, StreamReader};
 
+use crate::certainty::{interrupt_upload, interrupt_when};
 use crate::fake::Fake;
 use crate::fake::data::PutFault;
 use crate::fake::world::Fault;
@@ -471,21 +472,9 @@ async fn a_stream_is_read_no_further_than_its_window() {
 async fn interrupted_upload_resumes_with_the_missing_chunks() {
     let (fake, client) = Fake::start_with_client(3).await;
     let bytes = content(12 * CHUNK, 13);
-    let options = UploadOptions { on_interrupt: OnInterrupt::Keep, ..UploadOptions::default() };
-    let (stop, checkpoint) = (options.shutdown.clone(), options.checkpoint.clone());
-    fake.set_slowness(Duration::from_millis(30));
-    let task = task::spawn({
-        let (client, bytes) = (client.clone(), bytes.clone());
-        async move { put(&client, &bytes, options).await }
-    });
-    while checkpoint.current().is_none_or(|state| state.receipts.len() < 3) {
-        tokio::task::yield_now().await;
-    }
-    stop.trigger();
-    let error = task.await.unwrap().unwrap_err();
-    assert!(matches!(error, Error::UploadInterrupted { .. }), "{error:?}");
+    let state = interrupt_upload(&fake, &client, &bytes).await;
     assert_eq!(fake.world.count("abort upload"), 0);
-    let text = serde_json::to_string(&checkpoint.current().unwrap()).unwrap();
+    let text = serde_json::to_string(&state).unwrap();
     let state: ResumeState = serde_json::from_str(&text).unwrap();
     let known = state.receipts.len() as u32;
     let receipt =
@@ -501,19 +490,10 @@ async fn interrupted_upload_resumes_with_the_missing_chunks() {
 async fn resumed_upload_sends_only_changed_chunks() {
     let (fake, client) = Fake::start_with_client(3).await;
     let mut bytes = content(4 * CHUNK, 14);
-    let options = UploadOptions { on_interrupt: OnInterrupt::Keep, ..UploadOptions::default() };
-    let (stop, checkpoint) = (options.shutdown.clone(), options.checkpoint.clone());
     // All chunks arrive, but the seal gets no answer.
     fake.world.inject("seal", Fault::Silence(Duration::from_secs(60)));
-    let task = task::spawn({
-        let (client, bytes) = (client.clone(), bytes.clone());
-        async move { put(&client, &bytes, options).await }
-    });
-    fake.world.wait_for("seal", 1).await;
-    stop.trigger();
-    task.await.unwrap().unwrap_err();
+    let state = interrupt_when(&client, &bytes, |_| fake.world.count("seal") > 0).await;
     bytes[CHUNK + 1] ^= 1;
-    let state = checkpoint.current().unwrap();
     let source = Source::stream(std::io::Cursor::new(bytes.clone()));
     let receipt = client.uploads().resume(&state, source, UploadOptions::default()).await.unwrap().receipt;
     assert_eq!(receipt.chunks_sent, 1);

@@ -1,6 +1,7 @@
 //! A simulated user who runs commands against the fake installation.
 
 use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 
 use clap::Parser;
@@ -66,6 +67,11 @@ impl CommandResult {
     }
 
     #[track_caller]
+    pub(crate) fn json(self) -> Value {
+        serde_json::from_str(&self.succeeds()).unwrap()
+    }
+
+    #[track_caller]
     pub(crate) fn json_objects(self) -> Vec<Value> {
         let text = self.succeeds();
         text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
@@ -88,12 +94,27 @@ impl User {
         user
     }
 
+    /// Creates a user with files at these remote paths.
+    pub(crate) async fn with_remote_files(paths: &[&str]) -> Self {
+        let user = Self::new().await;
+        for path in paths {
+            user.upload(path, b"12345").await;
+        }
+        user
+    }
+
     pub(crate) fn without_profile(fake: Fake) -> Self {
         Self { fake, home: tempfile::tempdir().unwrap(), shutdown: Shutdown::new() }
     }
 
     pub(crate) fn environment(&self) -> Environment {
-        Environment::of([("HOME", self.home.path().to_str().unwrap())])
+        self.environment_with(&[])
+    }
+
+    pub(crate) fn environment_with(&self, variables: &[(&str, &str)]) -> Environment {
+        let mut environment = Environment::of(variables.iter().copied());
+        environment.set("HOME", self.home.path().to_str().unwrap());
+        environment
     }
 
     pub(crate) fn store(&self) -> Store {
@@ -123,6 +144,22 @@ impl User {
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(&path, bytes).unwrap();
         path.display().to_string()
+    }
+
+    /// Writes a file that only its owner can read.
+    pub(crate) fn write_secret(&self, name: &str, bytes: &[u8]) -> String {
+        let path = self.write(name, bytes);
+        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).unwrap();
+        path
+    }
+
+    /// Stores `bytes` at the remote `path`, with `dbfs upload`.
+    pub(crate) async fn upload(&self, path: &str, bytes: &[u8]) {
+        self.dbfs(&["upload", &self.write("source", bytes), path]).await.succeeds();
+    }
+
+    pub(crate) fn remote_files(&self) -> Vec<String> {
+        self.fake.world.state().files.keys().cloned().collect()
     }
 
     pub(crate) async fn dbfs(&self, arguments: &[&str]) -> CommandResult {

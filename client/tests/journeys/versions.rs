@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use client::Error;
 use client::download::{ByteRange, DownloadOptions, Sink};
+use client::{Client, Error};
 use proto::files::v1::GetManifestReply;
 
 use crate::fake::Fake;
@@ -68,10 +68,9 @@ async fn inconsistent_manifest_is_a_protocol_error() {
 #[tokio::test]
 async fn download_of_a_version_never_returns_another_version() {
     let user = User::new().await;
-    let (old, new) = (user.write("old", b"old"), user.write("new", b"newer"));
-    user.dbfs(&["upload", &old, "/me/f"]).await.succeeds();
+    user.upload("/me/f", b"old").await;
     let version = user.fake.world.state().files["/me/f"].version.to_string();
-    user.dbfs(&["upload", &new, "/me/f"]).await.succeeds();
+    user.upload("/me/f", b"newer").await;
     let to = user.local("got");
     let download = ["download", "--version", &version, "/me/f", &to];
     user.dbfs(&download).await.succeeds();
@@ -81,50 +80,47 @@ async fn download_of_a_version_never_returns_another_version() {
     assert_eq!(std::fs::read(&to).unwrap(), b"old");
 }
 
-/// Another version replaces the file while the manifest is being read page by page.
-#[tokio::test]
-async fn a_download_stays_with_the_version_that_it_began_with() {
-    let fake = Fake::start(1, 2).await;
+/// Downloads `/me/f`, and runs `change` while the manifest is being read page by page.
+async fn download_during<T>(fake: &Fake, client: &Client, change: impl Future<Output = T>) -> T {
     // Every page needs a new ticket.
     fake.world.state().ticket_life = Duration::ZERO;
-    let client = fake.client().await;
     let bytes = content(12 * CHUNK, 1);
-    store(&client, "/me/f", &bytes).await;
-    let (file, target) = (path("/me/f"), fake.directory.path().join("got"));
+    store(client, "/me/f", &bytes).await;
+    let file = path("/me/f");
+    let target = fake.directory.path().join("got");
     let download = client.download(&file, Sink::file(&target), DownloadOptions::default());
-    let replace = async {
+    let (report, changed) = tokio::join!(download, async {
         fake.world.wait_for("get manifest", 1).await;
+        change.await
+    });
+    assert!(report.unwrap().digest_verified);
+    assert!(std::fs::read(&target).unwrap() == bytes);
+    changed
+}
+
+#[tokio::test]
+async fn a_download_stays_with_the_version_that_it_began_with() {
+    let (fake, client) = Fake::start_with_client(2).await;
+    let replace = async {
         let other = fake.world.state().files["/me/f"].version;
         store(&client, "/me/f", b"another").await;
         assert_ne!(fake.world.state().files["/me/f"].version, other);
     };
-    let (report, ()) = tokio::join!(download, replace);
-    assert!(report.unwrap().digest_verified);
-    assert!(std::fs::read(&target).unwrap() == bytes);
+    Box::pin(download_during(&fake, &client, replace)).await;
 }
 
 #[tokio::test]
 async fn a_download_renews_its_ticket_after_the_file_was_renamed() {
-    let fake = Fake::start(1, 2).await;
-    // Every page needs a new ticket.
-    fake.world.state().ticket_life = Duration::ZERO;
-    let client = fake.client().await;
-    let bytes = content(12 * CHUNK, 1);
-    store(&client, "/me/f", &bytes).await;
-    let (file, target) = (path("/me/f"), fake.directory.path().join("got"));
-    let download = client.download(&file, Sink::file(&target), DownloadOptions::default());
+    let (fake, client) = Fake::start_with_client(2).await;
     let rename = async {
-        fake.world.wait_for("get manifest", 1).await;
         let mut state = fake.world.state();
         let moved = state.files.remove("/me/f").unwrap();
         state.files.insert("/me/g".to_owned(), moved);
         drop(state);
         fake.world.count("resolve")
     };
-    let (report, resolved_before) = tokio::join!(download, rename);
-    assert!(report.unwrap().digest_verified);
+    let resolved_before = Box::pin(download_during(&fake, &client, rename)).await;
     assert!(fake.world.count("resolve") > resolved_before, "no ticket was renewed after the rename");
-    assert!(std::fs::read(&target).unwrap() == bytes);
 }
 
 /// In a whole-file download, the part file stores each byte at its original offset. In a range download, the part file
