@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use proto::buckets::v1 as wire;
-use tonic::{Request, Status};
+use tonic::Request;
 
-use super::world::{Answer, State, World, idempotency_key};
+use super::world::{Answer, State, World, idempotency_key, refused};
 
 pub(crate) struct Buckets(pub(crate) Arc<World>);
 
@@ -38,18 +38,6 @@ impl wire::buckets_server::Buckets for Buckets {
         self.0.answer("list bucket configs", list).await
     }
 
-    async fn list_snapshots(&self, _: Request<wire::ListSnapshotsRequest>) -> Answer<wire::ListSnapshotsReply> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn change_snapshot(&self, _: Request<wire::ChangeSnapshotRequest>) -> Answer<wire::ChangeSnapshotReply> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn diff_snapshots(&self, _: Request<wire::DiffSnapshotsRequest>) -> Answer<wire::DiffSnapshotsReply> {
-        Err(Status::unimplemented(""))
-    }
-
     async fn configure_bucket(
         &self,
         request: Request<wire::ConfigureBucketRequest>,
@@ -69,5 +57,11 @@ impl wire::buckets_server::Buckets for Buckets {
             Ok(wire::ConfigureBucketReply { bucket })
         };
         self.0.answer("configure bucket", |state| state.deduplicate(Some(key), record)).await
+    }
+
+    refused! {
+        list_snapshots(wire::ListSnapshotsRequest) -> wire::ListSnapshotsReply;
+        change_snapshot(wire::ChangeSnapshotRequest) -> wire::ChangeSnapshotReply;
+        diff_snapshots(wire::DiffSnapshotsRequest) -> wire::DiffSnapshotsReply;
     }
 }

@@ -16,9 +16,9 @@ use proto::files::v1::{
     ReportCopiesRequest, SealReply, SealRequest,
 };
 use proto::names::v1::{Durability, NodeState, UploadState};
-use tonic::{Request, Status};
+use tonic::Request;
 
-use super::world::{Answer, State, Version, World, not_found};
+use super::world::{Answer, State, Version, World, not_found, refused};
 
 pub(crate) struct Member {
     pub(crate) world: Arc<World>,
@@ -227,18 +227,6 @@ fn manifest(world: &World, state: &mut State, asked: &GetManifestRequest) -> Res
 
 #[tonic::async_trait]
 impl Files for Member {
-    async fn batch_plan_chunks(&self, _: Request<BatchPlanChunksRequest>) -> Answer<BatchPlanChunksReply> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn batch_seal(&self, _: Request<BatchSealRequest>) -> Answer<BatchSealReply> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn batch_get_manifest(&self, _: Request<BatchGetManifestRequest>) -> Answer<BatchGetManifestReply> {
-        Err(Status::unimplemented(""))
-    }
-
     async fn plan_chunks(&self, request: Request<PlanChunksRequest>) -> Answer<PlanChunksReply> {
         self.answer_as_leader("plan chunks", request, |state, asked| plan(state, &asked)).await
     }
@@ -281,5 +269,11 @@ impl Files for Member {
             Ok(ReportCopiesReply {})
         };
         self.answer_as_leader("report copies", request, report).await
+    }
+
+    refused! {
+        batch_plan_chunks(BatchPlanChunksRequest) -> BatchPlanChunksReply;
+        batch_seal(BatchSealRequest) -> BatchSealReply;
+        batch_get_manifest(BatchGetManifestRequest) -> BatchGetManifestReply;
     }
 }

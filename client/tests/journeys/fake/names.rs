@@ -22,7 +22,7 @@ use proto::{IDEMPOTENCY_BORN_HEADER, IDEMPOTENCY_KEY_HEADER};
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
-use super::world::{Answer, State, Upload, World, idempotency_key, not_found};
+use super::world::{Answer, State, Upload, World, idempotency_key, not_found, refused};
 
 const TOKEN: &str = "Bearer sesame";
 
@@ -194,14 +194,6 @@ impl Names for Supernode {
         .await
     }
 
-    async fn list_buckets(&self, _: Request<ListBucketsRequest>) -> Answer<ListBucketsReply> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn set_bucket(&self, _: Request<SetBucketRequest>) -> Answer<Bucket> {
-        Err(Status::unimplemented(""))
-    }
-
     async fn logout(&self, request: Request<LogoutRequest>) -> Answer<User> {
         self.answer_as_leader("logout", request, |state, asked| Ok(state.account(&asked.user)?.user.clone())).await
     }
@@ -281,14 +273,6 @@ impl Names for Supernode {
 
     async fn stat(&self, request: Request<StatRequest>) -> Answer<Entry> {
         self.answer_as_member("stat", request, |state, asked| state.entry(&asked.path)).await
-    }
-
-    async fn report_cache_use(&self, _: Request<ReportCacheUseRequest>) -> Answer<ReportCacheUseReply> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn batch_open_upload(&self, _: Request<BatchOpenUploadRequest>) -> Answer<BatchOpenUploadReply> {
-        Err(Status::unimplemented(""))
     }
 
     async fn batch_stat(&self, request: Request<BatchStatRequest>) -> Answer<BatchStatReply> {
@@ -449,5 +433,12 @@ impl Names for Supernode {
             })
         };
         self.answer_as_member("status", request, status).await
+    }
+
+    refused! {
+        list_buckets(ListBucketsRequest) -> ListBucketsReply;
+        set_bucket(SetBucketRequest) -> Bucket;
+        report_cache_use(ReportCacheUseRequest) -> ReportCacheUseReply;
+        batch_open_upload(BatchOpenUploadRequest) -> BatchOpenUploadReply;
     }
 }

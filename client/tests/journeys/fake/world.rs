@@ -23,6 +23,20 @@ use crate::{CHUNK, until};
 
 pub(crate) type Answer<T> = Result<Response<T>, Status>;
 
+/// The methods of a service that the fake refuses, as `async_trait` would expand them.
+macro_rules! refused {
+    ($($call:ident($request:ty) -> $reply:ty;)*) => {$(
+        fn $call<'a, 'call>(&'a self, _: Request<$request>) -> futures::future::BoxFuture<'call, Answer<$reply>>
+        where
+            'a: 'call,
+            Self: 'call,
+        {
+            Box::pin(async { Err(tonic::Status::unimplemented("")) })
+        }
+    )*};
+}
+pub(crate) use refused;
+
 #[derive(Default)]
 pub(crate) struct World {
     state: Mutex<State>,
