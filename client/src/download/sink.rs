@@ -76,7 +76,7 @@ pub(super) enum Target {
     Discard,
 }
 
-/// The options of [`Sink::file_with`]. The default is the behavior of [`Sink::file`].
+/// The options of [`Sink::pinned_file`]. The default is the behavior of [`Sink::file`].
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct FileOptions {
@@ -107,15 +107,10 @@ impl Sink {
     ///
     /// A replaced file keeps its owner, mode and ACL. A new one gets no more than its stored mode and the umask allow.
     pub fn file(path: impl Into<PathBuf>) -> Self {
-        Self::file_with(path, FileOptions::default())
+        Self::pinned_file(PinnedPath::named(path), FileOptions::default())
     }
 
-    /// Like [`Sink::file`], with `options`.
-    pub fn file_with(path: impl Into<PathBuf>, options: FileOptions) -> Self {
-        Self::pinned_file(PinnedPath::named(path), options)
-    }
-
-    /// Like [`Sink::file_with`]. If `path` is pinned, a pipe or device is refused. So is a link, unless
+    /// Like [`Sink::file`], with `options`. If `path` is pinned, a pipe or device is refused. So is a link, unless
     /// [`FileOptions::follow`] is false.
     pub const fn pinned_file(path: PinnedPath, options: FileOptions) -> Self {
         Self(Target::File(path, options))
