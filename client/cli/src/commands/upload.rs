@@ -11,6 +11,7 @@ use common::time::Clock;
 use common::units::ByteCount;
 use futures::TryStreamExt;
 use proto::error::ErrorCode;
+use proto::metadata::recorded_mtime_nanos;
 use serde_json::json;
 
 use crate::connection::Connection;
@@ -245,7 +246,7 @@ async fn upload_one(uploader: Uploader<'_>, work: Work, mut options: UploadOptio
         }
         Work::Directory { named, local, to } => {
             let metadata = attributes::read(&named, &local, args.preserve)?;
-            let nanos = attributes::stored_nanos(&metadata);
+            let nanos = recorded_mtime_nanos(&metadata);
             let made = client.files().update_directory(&to, metadata).await;
             made.map_err(|error| with_upload_hint(error.into(), false))?;
             Ok(ItemOutcome::Directory(to, nanos))

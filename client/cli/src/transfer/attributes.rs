@@ -15,8 +15,7 @@ use std::path::Path;
 use client::pinned::{LinkNotFollowed, PinnedPath};
 use proto::acl::Permissions;
 use proto::metadata::{
-    EXECUTABLE, MODE, MODIFIED_NANOS, PREFIX, SYMLINK, TRUE, TYPE, describes_content, recorded_mtime_nanos,
-    with_executable,
+    EXECUTABLE, MODE, MODIFIED_NANOS, PREFIX, SYMLINK, TRUE, TYPE, describes_content, with_executable,
 };
 use serde::Serialize;
 
@@ -124,11 +123,6 @@ pub(crate) fn is_link(metadata: &BTreeMap<String, String>) -> bool {
     metadata.get(TYPE).is_some_and(|value| value == SYMLINK)
 }
 
-/// The stored modification time; `None` if it is absent or malformed.
-pub(crate) fn stored_nanos(metadata: &BTreeMap<String, String>) -> Option<i64> {
-    recorded_mtime_nanos(metadata)
-}
-
 /// The JSON summary of a recursive transfer.
 pub(crate) fn summary(files: u64, bytes: u64, left_out: SkippedCounts, preserve: bool) -> serde_json::Value {
     let never_kept: &[&str] = if preserve { &NEVER_PRESERVED } else { &NEVER_KEPT };
@@ -173,7 +167,7 @@ mod tests {
             PinnedPath::named(from.path()).set_modified(seconds * 1_000_000_000 + nanos).unwrap();
             let kept = to_stored_metadata(&from.path().metadata().unwrap());
             assert!(kept.iter().all(|(key, value)| proto::metadata::is_allowed(key, value)), "{kept:?}");
-            PinnedPath::named(to.path()).set_modified(stored_nanos(&kept).unwrap()).unwrap();
+            PinnedPath::named(to.path()).set_modified(proto::metadata::recorded_mtime_nanos(&kept).unwrap()).unwrap();
             let back = to.path().metadata().unwrap();
             assert_eq!((back.mtime(), back.mtime_nsec()), (seconds, nanos));
         }

@@ -12,6 +12,7 @@ use common::path::RemotePath;
 use futures::{StreamExt, TryStreamExt};
 use prost::Message;
 use proto::error::ErrorCode;
+use proto::metadata::recorded_mtime_nanos;
 use proto::names::v1 as wire;
 use tokio::sync::Semaphore;
 
@@ -23,7 +24,7 @@ use crate::transfer::directory_times::DirectoryTimes;
 use crate::transfer::forecast::Forecast;
 use crate::transfer::parallel::{self, Job, TransferTotals};
 use crate::transfer::spool::{Spool, SpoolStorage};
-use crate::transfer::{attributes, destination, rights};
+use crate::transfer::{destination, rights};
 use client::access::Rights;
 use client::names::{Entry, ListOptions, Removal};
 use client::snapshots::live_bucket;
@@ -210,7 +211,7 @@ impl CopyPlan {
             let record = record?;
             let Item { source, to, .. } = record.item()?;
             if !source.is_file() && !record.merges {
-                times.add_time(&to, attributes::stored_nanos(&source.metadata))?;
+                times.add_time(&to, recorded_mtime_nanos(&source.metadata))?;
             }
         }
         times.store(context, client).await;

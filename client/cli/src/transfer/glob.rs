@@ -93,7 +93,7 @@ pub(crate) struct Selection {
 
 impl Selection {
     #[cfg(test)]
-    pub(crate) fn new(include: &[String], exclude: &[String]) -> Result<Self, String> {
+    pub(crate) fn new(include: &[&str], exclude: &[&str]) -> Result<Self, String> {
         let mut selection = Self::default();
         for (typed, effect) in [(include, Effect::Include), (exclude, Effect::Exclude)] {
             for typed in typed {
@@ -153,8 +153,7 @@ mod tests {
     use super::*;
 
     fn selection(include: &[&str], exclude: &[&str]) -> Selection {
-        let texts = |all: &[&str]| all.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>();
-        Selection::new(&texts(include), &texts(exclude)).unwrap()
+        Selection::new(include, exclude).unwrap()
     }
 
     #[test]
@@ -207,8 +206,8 @@ mod tests {
         for bad in
             ["", "\r", ".", "./", "//", "..", "../a", "a/../b", "a\nb", "[z-a]", "[[:no:]]", "[a", &long, &braces]
         {
-            assert!(Selection::new(&[], &[bad.to_owned()]).is_err(), "{bad:?}");
-            assert!(Selection::new(&[bad.to_owned()], &[]).is_err(), "{bad:?}");
+            assert!(Selection::new(&[], &[bad]).is_err(), "{bad:?}");
+            assert!(Selection::new(&[bad], &[]).is_err(), "{bad:?}");
         }
     }
 

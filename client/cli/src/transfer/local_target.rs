@@ -15,7 +15,7 @@ use common::disk::parent;
 use parking_lot::Mutex;
 use proto::access_rule::local::new_directory_mode;
 use proto::error::ErrorCode;
-use proto::metadata::{EXECUTABLE, has_executable_bit, with_executable};
+use proto::metadata::{EXECUTABLE, has_executable_bit, recorded_mtime_nanos, with_executable};
 
 use crate::output::console::Console;
 use crate::output::failure::Failure;
@@ -163,7 +163,7 @@ impl LocalTarget {
     ) -> Result<(), Failure> {
         let is_link = attributes::is_link(metadata);
         let is_copy = |found: &Metadata| found.is_file() || found.is_dir() || (is_link && found.is_symlink());
-        if let Some(nanos) = attributes::stored_nanos(metadata).or(fallback_nanos)
+        if let Some(nanos) = recorded_mtime_nanos(metadata).or(fallback_nanos)
             && let Err(failure) = set_time_if(path, self.pin(path), nanos, is_copy)
         {
             console.warn(&failure.message);

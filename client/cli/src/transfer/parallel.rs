@@ -328,11 +328,8 @@ mod tests {
     }
 
     fn silent_context() -> Context {
-        let options = Options::default();
-        Context {
-            console: Console::to_writers(&options, Box::new(std::io::sink()), Box::new(std::io::sink())),
-            ..Context::of_process(options, Environment::default(), Shutdown::new())
-        }
+        let context = Context::of_process(Options::default(), Environment::default(), Shutdown::new());
+        Context { console: Console::discarding(false), ..context }
     }
 
     /// Runs 100 jobs sequentially. Jobs with an index of at least `fails_from` fail with `kind`, and the job list fails

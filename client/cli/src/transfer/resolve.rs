@@ -17,7 +17,7 @@ use crate::transfer::destination::{find, not_a_directory};
 use crate::transfer::glob::{Glob, unicode_forms};
 use crate::transfer::remote::Remote;
 use crate::transfer::sorter::Sorter;
-use crate::transfer::spool::{Reader, Spool, SpoolStorage};
+use crate::transfer::spool::{Spool, SpoolStorage};
 use client::Client;
 use client::names::{Entry, ListOptions};
 
@@ -51,8 +51,8 @@ impl ResolvedSources {
     }
 
     /// Each entry once, in the order of the sources. The matches of one pattern are ordered by path.
-    pub(crate) fn entries(&self) -> Entries {
-        Entries(self.entries.reader())
+    pub(crate) fn entries(&self) -> impl Iterator<Item = Result<Entry, Failure>> + use<> {
+        self.entries.reader().map(|entry| Ok(Entry::try_from(entry?)?))
     }
 }
 
@@ -67,18 +67,6 @@ pub(crate) fn check_not_nested(sources: &[Remote], resolved: &ResolvedSources) -
         return Err(Failure::usage("one source is inside another; name only the outer directory"));
     }
     Ok(())
-}
-
-#[derive(Debug)]
-pub(crate) struct Entries(Reader<wire::Entry>);
-
-impl Iterator for Entries {
-    type Item = Result<Entry, Failure>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let entry = self.0.next()?;
-        Some(entry.and_then(|entry| Ok(Entry::try_from(entry)?)))
-    }
 }
 
 /// An entry with the source that names it.

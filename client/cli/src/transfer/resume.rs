@@ -241,11 +241,7 @@ mod tests {
             directory: directory.path().to_owned(),
             identity: String::new(),
             clock: ManualTime::default().clock(),
-            console: Console::to_writers(
-                &crate::options::Options::default(),
-                Box::new(std::io::sink()),
-                Box::new(std::io::sink()),
-            ),
+            console: Console::discarding(false),
             resumes: true,
         };
         let unfinished = ResumeFile { path: directory.path().join("uploads/x.json"), place: Arc::new(place) };

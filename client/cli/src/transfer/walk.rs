@@ -390,11 +390,11 @@ mod tests {
         }
         std::fs::create_dir_all(root.join("empty/er")).unwrap();
         std::os::unix::fs::symlink("notes.txt", root.join("link")).unwrap();
-        let (all, left_out) = walk(root, &Selection::new(&[], &["target".to_owned()]).unwrap(), false);
+        let (all, left_out) = walk(root, &Selection::new(&[], &["target"]).unwrap(), false);
         assert_eq!(paths_of_kind(Kind::File, &all), ["notes.txt", "src/b.rs", "src/deep/a.rs"]);
         assert_eq!(paths_of_kind(Kind::EmptyDirectory, &all), ["empty/er"]);
         assert_eq!((left_out.symbolic_links, left_out.special_files), (1, 0));
-        let (rust, _) = walk(root, &Selection::new(&["*.rs".to_owned()], &[]).unwrap(), false);
+        let (rust, _) = walk(root, &Selection::new(&["*.rs"], &[]).unwrap(), false);
         assert_eq!((paths_of_kind(Kind::File, &rust).len(), rust.len()), (3, 3));
         let (nothing, _) = walk(&root.join("empty/er"), &Selection::default(), false);
         assert_eq!(nothing, [(Kind::EmptyDirectory, String::new())]);

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use prost::Message;
-use proto::metadata::EXECUTABLE;
+use proto::metadata::{EXECUTABLE, recorded_mtime_nanos};
 
 use super::roots::{Direction, Roots};
 use crate::context::Context;
@@ -98,7 +98,7 @@ impl RemoteEntry {
 
 /// The stored modification time, or else the time of the upload.
 pub(super) fn modified_nanos(entry: &Entry) -> i64 {
-    let stored = attributes::stored_nanos(&entry.metadata);
+    let stored = recorded_mtime_nanos(&entry.metadata);
     stored.unwrap_or_else(|| i64::try_from(i128::from(entry.modified.as_millis()) * 1_000_000).unwrap_or(i64::MAX))
 }
 
