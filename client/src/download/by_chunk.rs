@@ -90,13 +90,7 @@ impl ChunkDownload {
         let index = chunk.index;
         if let Some(hasher) = self.verify_existing().await? {
             self.fetcher.progress.record_reused(chunk.length);
-            return Ok(ChunkResult {
-                index,
-                hasher: Some(hasher),
-                resumed: chunk.length,
-                fetched: 0,
-                missing: Vec::new(),
-            });
+            return Ok(ChunkResult { index, hasher: Some(hasher), resumed: chunk.length, ..ChunkResult::default() });
         }
         let fetched = self.piece.wanted.length();
         let mut distrusted = Vec::new();

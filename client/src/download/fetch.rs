@@ -62,6 +62,10 @@ fn is_copy_fault(error: &DataError) -> bool {
     }
 }
 
+fn bad_copy(chunk: &Chunk, copy: &ChunkCopy, kind: Kind, reason: String) -> BadCopy {
+    BadCopy { chunk: chunk.index, node: copy.target.node, name: copy.name.clone(), kind, reason }
+}
+
 fn is_corrupt((_, copy): &(CopyId, BadCopy)) -> bool {
     copy.kind == Kind::Corrupt
 }
@@ -362,13 +366,7 @@ impl CopyReader {
 
     pub(super) fn report_failure(&self, chunk: &Chunk, copy: &ChunkCopy, error: &DataError) -> BadCopy {
         self.progress.record_retry();
-        let bad = BadCopy {
-            chunk: chunk.index,
-            node: copy.target.node,
-            name: copy.name.clone(),
-            kind: error.kind(),
-            reason: common::error::chain(error),
-        };
+        let bad = bad_copy(chunk, copy, error.kind(), common::error::chain(error));
         tracing::warn!(
             chunk = chunk.index,
             cluster = %copy.cluster.name,
@@ -393,16 +391,8 @@ impl CopyReader {
     /// The caller must not read the chunk from these copies again.
     pub(crate) fn report_digest_mismatch(&self, chunk: &Chunk, served: &[ChunkCopy]) {
         for copy in served {
-            self.record_bad_copy(
-                copy.id(),
-                BadCopy {
-                    chunk: chunk.index,
-                    node: copy.target.node,
-                    name: copy.name.clone(),
-                    kind: Kind::Corrupt,
-                    reason: "the chunk's digest does not match the manifest".to_owned(),
-                },
-            );
+            let reason = "the chunk's digest does not match the manifest".to_owned();
+            self.record_bad_copy(copy.id(), bad_copy(chunk, copy, Kind::Corrupt, reason));
         }
     }
 
