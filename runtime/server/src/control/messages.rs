@@ -29,7 +29,7 @@ use tonic::codegen::http::{Request, Response};
 
 use super::peer::Peer;
 
-/// The maximum size of a client request, except for [`SEAL`], [`KV_EXECUTE`], [`CHANGE_OBJECTS`] and
+/// The maximum size of a client request, except for [`SEAL`], [`KV_VALUES`], [`CHANGE_OBJECTS`] and
 /// [`CHANGE_FILES`].
 const CLIENT_REQUEST_BYTES_MAX: usize = 64 << 10;
 /// The maximum size of a request to [`REGISTRY`]: a full batch of publications, or a report of many nodes.
@@ -38,8 +38,8 @@ const CLUSTER_REQUEST_BYTES_MAX: usize = 8 << 20;
 const REGISTRY: &str = "/dbfs.registry.v1.Registry/";
 /// The request that lists all chunks of a file. It has the same size limit as requests to internal services.
 const SEAL: &str = "/dbfs.files.v1.Files/Seal";
-/// The request that carries the values of a key-value store.
-const KV_EXECUTE: &str = "/dbfs.kv.v1.Kv/Execute";
+/// The requests that carry the values of a key-value store. A node forwards Redis commands with the last two.
+const KV_VALUES: [&str; 3] = ["/dbfs.kv.v1.Kv/Execute", "/dbfs.kv.v1.Kv/ExecuteBatches", "/dbfs.kv.v1.Kv/RunScripts"];
 /// The request that lists the parts of a multipart upload.
 const CHANGE_OBJECTS: &str = "/dbfs.objects.v1.Objects/ChangeObjects";
 /// The request that carries the small files of a mount.
@@ -99,9 +99,9 @@ async fn call_with_limits(route: &Route, peer: &Peer, request: Request<Body>) ->
     }
     let bytes_max = match path.as_str() {
         SEAL => CONTROL_MESSAGE_BYTES_MAX,
-        KV_EXECUTE => proto::kv::MESSAGE_BYTES_MAX,
         CHANGE_OBJECTS => proto::objects::REQUEST_BYTES_MAX,
         CHANGE_FILES => proto::mounts::REQUEST_BYTES_MAX,
+        path if KV_VALUES.contains(&path) => proto::kv::MESSAGE_BYTES_MAX,
         _ if path.starts_with(REGISTRY) => CLUSTER_REQUEST_BYTES_MAX,
         _ if route.for_members => CONTROL_MESSAGE_BYTES_MAX,
         _ => CLIENT_REQUEST_BYTES_MAX,

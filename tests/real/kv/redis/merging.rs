@@ -26,6 +26,7 @@ fn pipelines_scripts_and_deadlines_work_through_every_node() {
     connect(0).check(&[("EVAL return(1) 0", ":1")]);
     for node in 0..3 {
         a_pipeline_shares_log_entries(&installation, &mut connect(node));
+        large_commands_reach_the_leader(&mut connect(node));
     }
     large_values_keep_the_order(&mut connect(0));
     contended_scripts_all_finish(&connect);
@@ -53,6 +54,15 @@ fn a_pipeline_shares_log_entries(installation: &Installation, raw: &mut RawConne
         let entries = committed_writes(installation) - before;
         if (1.0..=3.0).contains(&entries) { Ok(()) } else { Err(entries) }
     });
+}
+
+/// Two of the three nodes forward these commands, which exceed the size limit of most requests.
+fn large_commands_reach_the_leader(raw: &mut RawConnection) {
+    let value = "v".repeat(VALUE_BYTES_MAX);
+    raw.check(&[(&format!("SET large {value}"), "+OK")]);
+    raw.check(&[(&format!("EVAL return(#ARGV[1]) 1 large {value}"), &format!(":{VALUE_BYTES_MAX}"))]);
+    let keys = String::from_iter((0..1000).map(|number| format!(" absent{number}")));
+    raw.check(&[(&format!("MGET{keys}"), "*1000 $-1…")]);
 }
 
 /// No single request can hold the values or the replies of this pipeline.
