@@ -29,7 +29,6 @@ pub(crate) fn create(file: &Path) -> Result<MasterKeys, Failure> {
 /// Inserts a new key at the top of `file`, which must be a valid key file. Returns the keys in the file.
 pub(super) fn rotate(file: &Path) -> Result<MasterKeys, Failure> {
     let old = text_file::read(file)?;
-    let written = text_file::replace(file, &(generate_key_line() + &old));
-    written.map_err(|error| Failure::local("cannot write", file, &error))?;
+    text_file::replace(file, &(generate_key_line() + &old))?;
     Ok(MasterKeys::read_file(file)?)
 }

@@ -10,7 +10,7 @@ use proto::error::ErrorCode;
 use role::config::{self, Config};
 use role::key_source::KeySource;
 
-use super::layout::{InstallationDir, Kind, Plan};
+use super::layout::{InstallationDir, Kind, Plan, absolute};
 use super::process::RunningProcesses;
 use crate::encryption::key_file;
 use crate::text_file;
@@ -29,7 +29,7 @@ pub fn configured_source(context: &Context, home: &InstallationDir) -> Option<Ke
 /// Checks the key file that the user named, and returns its absolute path.
 pub(super) fn check_key_file(file: &Path) -> Result<PathBuf, Failure> {
     MasterKeys::read_file(file)?;
-    std::path::absolute(file).map_err(|error| Failure::local("cannot use", file, &error))
+    absolute(file)
 }
 
 /// Refuses a key file that `--reset` would delete.
@@ -60,9 +60,7 @@ pub(super) fn enable(home: &InstallationDir, plan: &Plan, named: Option<&Path>) 
             .hint("stop it with `dbfs down` first"));
     }
     key_file::create(&key)?;
-    changes.iter().try_for_each(|(file, text)| {
-        text_file::replace(file, text).map_err(|error| Failure::local("cannot write", file, &error))
-    })
+    changes.iter().try_for_each(|(file, text)| text_file::replace(file, text))
 }
 
 /// Returns the text of the configuration `file` with `key` added, or `None` if it already has a master key.

@@ -41,8 +41,7 @@ pub struct RunningProcesses {
 impl RunningProcesses {
     /// Reads `path` and leaves out processes that have ended. A missing or damaged file counts as empty.
     pub(crate) fn load(path: &Path) -> Self {
-        let all: Self =
-            std::fs::read(path).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
+        let all: Self = crate::text_file::read_json(path).unwrap_or_default();
         Self {
             supervisor: all.supervisor.filter(Identity::is_running),
             processes: all.processes.into_iter().filter(|(_, process)| process.is_running()).collect(),

@@ -37,7 +37,7 @@ fn add(context: &Context, home: &InstallationDir, plan: &Plan, name: &str) -> Re
         let candidates = ports::find_free(plan.addresses().len() as u32 + 1, &context.seams.random);
         address = plan.unused_addresses(candidates.into_iter()).next().ok_or_else(ports::exhausted)?;
         let text = with_listen(&text, &address).ok_or_else(|| refuse("set gateway.s3.listen in this file"))?;
-        text_file::replace(&file, &text).map_err(|error| Failure::local("cannot write", &file, &error))?;
+        text_file::replace(&file, &text)?;
     } else if plan.addresses().contains(&address.as_str()) {
         return Err(refuse(&format!("another listener of the installation uses {address}")));
     }

@@ -59,8 +59,7 @@ impl FirstStart {
     }
 
     fn read(data: &DataDir) -> Self {
-        let stored = std::fs::read(Self::file(data)).ok();
-        stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+        text_file::read_json(&Self::file(data)).unwrap_or_default()
     }
 
     /// Stores the values, and creates the password file and the CA. Returns the CA's certificate.

@@ -59,9 +59,7 @@ impl LocalMachine {
 
     /// For each machine of the installation, a metrics address that lists the targets of all machines.
     pub fn discovery_addresses(&self) -> Result<Vec<String>, Failure> {
-        let stored = std::fs::read(self.0.targets_file()).ok();
-        let groups =
-            stored.and_then(|bytes| serde_json::from_slice::<Vec<TargetGroup>>(&bytes).ok()).unwrap_or_default();
+        let groups: Vec<TargetGroup> = crate::text_file::read_json(&self.0.targets_file()).unwrap_or_default();
         let addresses = Vec::from_iter(groups.into_iter().filter_map(|group| group.targets.into_iter().next()));
         if addresses.is_empty() {
             return Err(Failure::of(ErrorCode::NotRunning, "the server has not received the list of machines yet")

@@ -21,6 +21,7 @@ use super::data_dir::{DataDir, KEY_FILE, SETTINGS_FILE};
 use super::record::{Disk, Record};
 use crate::local::provision::write_if_changed;
 use crate::local::ready::ADMIN;
+use crate::text_file;
 
 /// The keys that `dbfs server` sets itself, by section.
 const MANAGED_KEYS: [(&str, &str); 4] = [
@@ -55,13 +56,7 @@ impl Kept {
         let mut disks = Vec::from_iter(&record.disks);
         disks.sort_by_key(|disk| !disk.directory().join(KEY_FILE).exists());
         let mut directories = std::iter::once(data.path().to_owned()).chain(disks.into_iter().map(Disk::directory));
-        directories
-            .find_map(|directory| Self::parse(&std::fs::read(directory.join(SETTINGS_FILE)).ok()?))
-            .unwrap_or_default()
-    }
-
-    fn parse(bytes: &[u8]) -> Option<Self> {
-        serde_json::from_slice(bytes).ok()
+        directories.find_map(|directory| text_file::read_json(&directory.join(SETTINGS_FILE))).unwrap_or_default()
     }
 
     pub(super) fn write(&self, directory: &Path) -> Result<(), Failure> {
@@ -258,7 +253,7 @@ mod tests {
         #[test]
         fn mutated_settings_are_refused_or_round_trip() {
             let read = |bytes: &[u8]| {
-                let kept = Kept::parse(bytes)?;
+                let kept: Kept = serde_json::from_slice(bytes).ok()?;
                 apply(Config::default(), kept.shared.clone()).ok().map(|_| kept.shared)
             };
             let write =

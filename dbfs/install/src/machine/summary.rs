@@ -107,7 +107,7 @@ pub(super) async fn check(context: &Context, data: &DataDir) -> Result<(), Failu
         Failure::new(Exit::Unavailable, ErrorCode::NotRunning, format!("the server is not ready: {reason}"))
             .hint(format!("see the output of `dbfs server`, and the files in {}", data.path().join("logs").display()))
     };
-    let stored = std::fs::read(Summary::file(data)).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+    let stored = crate::text_file::read_json(&Summary::file(data));
     let summary: Summary = stored.ok_or_else(|| not_ready("it is stopped or still starting".to_owned()))?;
     check_ready(context, &summary.probe).await.map_err(not_ready)?;
     summary.print(context)

@@ -26,6 +26,7 @@ use role::config;
 use serde_json::json;
 
 use super::disk_list;
+use crate::local::layout::absolute;
 use crate::machine::disk_change::MachineDisk;
 use crate::text_file;
 
@@ -125,8 +126,7 @@ impl<'a> DiskChange<'a> {
             let failure = Failure::local("cannot read the data_dir", &node.data_dir, &error);
             failure.hint("run the command on the machine of the node, as its user or as root")
         })?;
-        let given =
-            std::path::absolute(&target.path).map_err(|error| Failure::local("cannot use", &target.path, &error))?;
+        let given = absolute(&target.path)?;
         let entry = node.store.directories.iter().find(|entry| is_same_path(&entry.path, &given));
         let (is_configured, path) = (entry.is_some(), entry.map_or(given, |entry| entry.path.clone()));
         Ok(Self { context, target, config, mounts: Mounts::new(node.mounts_dir()), node, path, is_configured })
@@ -142,7 +142,7 @@ impl<'a> DiskChange<'a> {
             let text = self.edit(|list| list.push(DirectoryConfig { path: self.path.clone(), capacity_bytes }))?;
             if !self.target.dry_run {
                 self.mounts.forget(&self.path).map_err(|error| self.cannot_write(&error))?;
-                self.write(&text)?;
+                text_file::replace(self.config, &text)?;
             }
         }
         if self.target.dry_run { Ok(()) } else { self.attach().await }
@@ -190,7 +190,7 @@ impl<'a> DiskChange<'a> {
         }
         if self.is_configured {
             // Re-read the configuration. It may have changed during the drain, which can take hours.
-            self.write(&without()?)?;
+            text_file::replace(self.config, &without()?)?;
         }
         self.reload().await?;
         let delay = self.node.timings.drop_delay;
@@ -239,11 +239,6 @@ impl<'a> DiskChange<'a> {
                 Failure::of(ErrorCode::Config, format!("cannot change store.directories in {}", file.display()));
             failure.hint("change the list where it is set, and send the node SIGHUP")
         })
-    }
-
-    fn write(&self, text: &str) -> Result<(), Failure> {
-        let file = self.config;
-        text_file::replace(file, text).map_err(|error| Failure::local("cannot write", file, &error))
     }
 
     /// Asks the node to reload its configuration.
