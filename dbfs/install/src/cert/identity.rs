@@ -87,12 +87,9 @@ pub(super) fn find_below(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
             found.extend(entry.path().parent().map(Path::to_owned));
         }
     }
-    match found.is_empty() {
-        true => Err(Failure::new(
-            Exit::NotFound,
-            ErrorCode::Identity,
-            format!("no identity found in {}", directory.display()),
-        )),
-        false => Ok(found),
+    if found.is_empty() {
+        let message = format!("no identity found in {}", directory.display());
+        return Err(Failure::new(Exit::NotFound, ErrorCode::Identity, message));
     }
+    Ok(found)
 }

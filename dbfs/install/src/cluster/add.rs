@@ -17,8 +17,8 @@ use role::config::Config;
 use serde_json::json;
 
 use crate::cert::identity::open_authority;
-use crate::local::layout::{Durability, InstallationDir, Size, absolute, connected_installation, voters_setting};
-use crate::local::provision::{create_cluster, create_for_server, write_config};
+use crate::local::layout::{Durability, InstallationDir, Kind, Size, absolute, connected_installation, voters_setting};
+use crate::local::provision::{create_for_server, create_processes, write_config};
 use crate::local::{clusters, encrypt};
 use crate::node::new_server::{CONTROL_PORT, KeyArgs, NewNode, check_absent, check_identity, issue_identity};
 
@@ -132,7 +132,8 @@ async fn add_local(context: &Context, args: &Args) -> Result<AddedCluster, Failu
     let keys = args.keys.choose(context, encrypt::configured_source(context, &home), installation.as_ref()).await?;
     let authority = open_authority(&home.ca())?;
     if !args.dry_run {
-        create_cluster(&home, &authority, &plan, &cluster, |config| {
+        let is_new = |kind: Kind<'_>| matches!(kind, Kind::Chunkserver(own) if own.name == cluster.name);
+        create_processes(&home, &authority, &plan, is_new, |config| {
             config.encryption = keys.clone();
             args.site.iter().for_each(|site| config.chunkserver.site.clone_from(site));
         })?;

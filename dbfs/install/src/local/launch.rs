@@ -95,7 +95,7 @@ impl LocalProcesses {
             if self.running.processes.contains_key(&process.name) {
                 continue;
             }
-            if let Err(failure) = self.start(plan, &process.name, kind, founds && !plan.is_founded(kind)) {
+            if let Err(failure) = self.start(plan, &process.name, kind, founds) {
                 let (name, reason) = (process.name.clone(), failure.message);
                 missing.push(ExitedProcess { name, reason, log_tail: String::new() });
             }
@@ -103,16 +103,16 @@ impl LocalProcesses {
         missing
     }
 
-    /// Starts the process `name`. If `found` is set, the process starts as the founder of its group, unless its
-    /// directory already belongs to a group.
-    pub(crate) fn start(&mut self, plan: &Plan, name: &str, kind: Kind<'_>, found: bool) -> Result<(), Failure> {
+    /// Starts the process `name`. A founder gets `--found` until its group is founded, also if it failed at the first
+    /// start. Without the flag, it would wait forever to join a group that does not exist.
+    pub(crate) fn start(&mut self, plan: &Plan, name: &str, kind: Kind<'_>, founds: bool) -> Result<(), Failure> {
         let (role, count) = match kind {
             Kind::Supernode => (ServerRole::Supernode, plan.supernodes.len()),
             Kind::Chunkserver(_) => (ServerRole::Chunkserver, plan.clusters.iter().map(|it| it.nodes.len()).sum()),
             Kind::Gateway => (ServerRole::Gateway, plan.gateways().len()),
         };
         let mut flags = vec![hardware::share_flag(role, count)];
-        flags.extend(found.then(|| "--found".to_owned()));
+        flags.extend((founds && !plan.is_founded(kind)).then(|| "--found".to_owned()));
         self.start_role(name, role, &flags, Some(threads_per_runtime()))
     }
 

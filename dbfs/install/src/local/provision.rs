@@ -34,9 +34,22 @@ pub(crate) fn create_files(
 ) -> Result<(), Failure> {
     create_private(home.path())?;
     let authority = Authority::open_or_create(&ensure_directory(home.ca())?)?;
-    ensure_password(home, random)?;
+    if !home.password_file().exists() {
+        cli::secret::generate(&home.password_file(), random)?;
+    }
+    create_processes(home, &authority, plan, |_| true, tune)
+}
+
+/// Creates the files of the processes of `plan` whose kind `is_new`, and saves the plan.
+pub(crate) fn create_processes(
+    home: &InstallationDir,
+    authority: &Authority,
+    plan: &Plan,
+    is_new: impl Fn(Kind<'_>) -> bool,
+    tune: impl Fn(&mut Config),
+) -> Result<(), Failure> {
     let capacity = node_capacity(home, plan)?;
-    for (process, kind, _) in plan.processes() {
+    for (process, kind, _) in plan.processes().into_iter().filter(|(_, kind, _)| is_new(*kind)) {
         let (role, mut config) = match kind {
             Kind::Supernode => (Role::Supernode, supernode(home, plan, process)),
             Kind::Chunkserver(cluster) => {
@@ -48,7 +61,7 @@ pub(crate) fn create_files(
             ensure_directory(home.data(&process.name))?;
         }
         tune(&mut config);
-        create_process(home, &authority, &process.name, &role, &config)?;
+        create_process(home, authority, &process.name, &role, &config)?;
     }
     home.save(plan)
 }
@@ -57,24 +70,6 @@ pub(crate) fn create_files(
 fn node_capacity(home: &InstallationDir, plan: &Plan) -> Result<ByteCount, Failure> {
     let nodes: u64 = plan.clusters.iter().map(|cluster| cluster.nodes.len() as u64).sum();
     Ok(ByteCount::new(free_space(home.path())?.get() / 1000 * SHARED_PERMILLE / nodes.max(1)))
-}
-
-/// Creates the files of `cluster`, which is new in `plan`, and saves the plan.
-pub(crate) fn create_cluster(
-    home: &InstallationDir,
-    authority: &Authority,
-    plan: &Plan,
-    cluster: &Cluster,
-    tune: impl Fn(&mut Config),
-) -> Result<(), Failure> {
-    let capacity = node_capacity(home, plan)?;
-    for process in &cluster.nodes {
-        let mut config = chunkserver(home, plan, cluster, process, capacity);
-        ensure_directory(home.data(&process.name))?;
-        tune(&mut config);
-        create_process(home, authority, &process.name, &Role::Chunkserver(cluster.name.clone()), &config)?;
-    }
-    home.save(plan)
 }
 
 /// Creates the files of the new gateways in `plan`, and saves the plan. `existing` is the number of old gateways.
@@ -130,15 +125,6 @@ pub(crate) fn create_for_server(directory: &Path) -> Result<(), Failure> {
 fn ensure_directory(directory: std::path::PathBuf) -> Result<std::path::PathBuf, Failure> {
     create_private(&directory)?;
     Ok(directory)
-}
-
-/// Writes a random password, unless there is one already.
-fn ensure_password(home: &InstallationDir, random: &Random) -> Result<(), Failure> {
-    let path = home.password_file();
-    if path.exists() {
-        return Ok(());
-    }
-    cli::secret::generate(&path, random).map(drop)
 }
 
 /// The free space that an unprivileged user may use on the file system of `directory`.

@@ -123,10 +123,7 @@ pub(crate) async fn wait(
                 _ => Err(cannot_serve(&missing)),
             };
         }
-        tokio::select! {
-            () = clock.sleep(POLL) => {}
-            () = context.shutdown.triggered() => {}
-        }
+        context.shutdown.guard(clock.sleep(POLL)).await;
     }
 }
 

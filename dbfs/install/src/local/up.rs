@@ -405,9 +405,7 @@ async fn supervise(
             if !restarts.take_due(&process.name, clock.now()) || processes.is_running(&process.name) {
                 continue;
             }
-            // A founder that failed at the first start still needs `--found`. Without the flag, the process would wait
-            // forever to join a group that does not exist.
-            if let Err(failure) = processes.start(&plan, &process.name, kind, founds && !plan.is_founded(kind)) {
+            if let Err(failure) = processes.start(&plan, &process.name, kind, founds) {
                 context.console.warn(&failure.message);
                 restarts.record_start_failure(process.name.clone(), clock.now());
             } else if !has_warned_of_upgrade && is_replaced() {
@@ -417,10 +415,7 @@ async fn supervise(
                 );
             }
         }
-        tokio::select! {
-            () = clock.sleep(WATCH_PERIOD) => {}
-            () = context.shutdown.triggered() => {}
-        }
+        context.shutdown.guard(clock.sleep(WATCH_PERIOD)).await;
     }
     Ok(())
 }

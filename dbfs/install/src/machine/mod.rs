@@ -6,7 +6,7 @@
 //! Read [`record`] first, then [`setup`], then [`supervisor`].
 
 mod ports;
-mod record;
+pub(crate) mod record;
 
 pub mod address;
 mod configs;

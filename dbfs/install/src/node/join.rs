@@ -14,10 +14,11 @@ use proto::error::ErrorCode;
 use role::config::Config;
 use serde_json::json;
 
-use super::new_server::{KeyArgs, NewNode, address, check_absent, issue_identity};
+use super::new_server::{KeyArgs, NewNode, check_absent, issue_identity};
 use crate::local::encrypt::configured_source;
 use crate::local::layout::{absolute, connected_installation};
 use crate::local::provision::{create_for_server, write_config};
+use crate::machine::record::endpoint;
 
 const SUPERNODE_PORT: u16 = 7001;
 
@@ -111,7 +112,7 @@ fn configure_supernode(args: &Args, directory: &Path, report: &Report) -> Result
     own.name.clone_from(&args.name);
     own.data_dir = directory.join("data");
     own.identity_dir = directory.join("identity");
-    own.listen = address(&args.host, args.control.unwrap_or(SUPERNODE_PORT));
+    own.listen = endpoint(&args.host, args.control.unwrap_or(SUPERNODE_PORT));
     own.join = names.members.iter().map(|member| member.control.clone()).collect();
     own.voters = if report.supernodes_have_automatic_voters { 0 } else { names.voters_wanted };
     own.validate().map_err(|invalid| Failure::of(ErrorCode::Config, invalid.to_string()))?;

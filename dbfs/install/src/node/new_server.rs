@@ -15,6 +15,7 @@ use role::key_source::KeySource;
 
 use crate::cert;
 use crate::local::layout::absolute;
+use crate::machine::record::endpoint;
 
 pub(crate) const CONTROL_PORT: u16 = 7101;
 const DATA_PORT: u16 = 7102;
@@ -86,13 +87,13 @@ impl NewNode<'_> {
         own.data_dir = self.directory.join("data");
         own.identity_dir = self.directory.join("identity");
         own.listen = Addresses {
-            control: address(self.host, self.control.unwrap_or(CONTROL_PORT)),
-            data: address(self.host, self.data.unwrap_or(DATA_PORT)),
+            control: endpoint(self.host, self.control.unwrap_or(CONTROL_PORT)),
+            data: endpoint(self.host, self.data.unwrap_or(DATA_PORT)),
         };
         // Use the standard port for the Redis protocol only if no ports were given. Explicit ports suggest that several
         // nodes share the machine, so the node chooses a free port in that case, and keeps it.
         if self.control.is_none() && self.data.is_none() {
-            own.kv.listen = address(self.host, RESP_PORT);
+            own.kv.listen = endpoint(self.host, RESP_PORT);
         }
         own.supernodes = installation.names.members.iter().map(|member| member.control.clone()).collect();
         let disks = if self.disks.is_empty() { vec![self.directory.join("disk")] } else { self.disks };
@@ -100,10 +101,6 @@ impl NewNode<'_> {
         own.store.directories = disks.into_iter().map(entry).collect::<Result<_, Failure>>()?;
         Ok(config)
     }
-}
-
-pub(super) fn address(host: &str, port: u16) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 /// Refuses to overwrite the configuration `file`.
