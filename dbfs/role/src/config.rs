@@ -154,28 +154,9 @@ mod tests {
     /// Every key of the serialised default is in the file, at the same path, with a comment above it.
     #[test]
     fn the_file_has_every_key_with_a_comment() {
-        let written = common::config::to_yaml(&Config::default()).unwrap();
-        let keys = |text: &str| -> Vec<String> {
-            let mut path: Vec<(usize, String)> = Vec::new();
-            let mut found = Vec::new();
-            for line in text.lines() {
-                let trimmed = line.trim_start();
-                let Some((key, _)) = trimmed.split_once(':') else {
-                    continue;
-                };
-                if trimmed.starts_with('#') || trimmed.starts_with('-') {
-                    continue;
-                }
-                let depth = line.len() - trimmed.len();
-                path.retain(|(above, _)| *above < depth);
-                path.push((depth, key.to_owned()));
-                found.push(path.iter().map(|(_, key)| key.as_str()).collect::<Vec<_>>().join("."));
-            }
-            found
-        };
-        let documented = keys(DEFAULTS_TEXT);
-        for key in keys(&written) {
-            assert!(documented.contains(&key), "config.yaml lacks {key}");
+        let documented = flatten(&common::config::parse::<serde_json::Value>(DEFAULTS_TEXT).unwrap());
+        for key in flatten(&Config::default()).into_keys() {
+            assert!(documented.contains_key(&key), "config.yaml lacks {key}");
         }
         let mut commented = false;
         for line in DEFAULTS_TEXT.lines() {

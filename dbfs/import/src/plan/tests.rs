@@ -1,7 +1,5 @@
 //! Runs the merge on listings in memory.
 
-use s3_client::storage_class::StorageClass;
-
 use super::*;
 
 const BEGAN: u64 = 1_000_000;
@@ -11,13 +9,8 @@ fn listed(key: &str, number: u64) -> Listed {
     Listed {
         key: key.to_owned(),
         version_id: Some(number.to_string()),
-        is_latest: false,
-        is_delete_marker: false,
         modified: WallTime::from_millis(number),
-        etag: String::new(),
-        size: 0,
-        class: StorageClass::Online,
-        details: None,
+        ..Listed::default()
     }
 }
 

@@ -122,33 +122,14 @@ impl StartStatus {
 mod tests {
     use super::*;
     use cli::options::Options;
-    use std::sync::{Arc, Mutex};
 
-    #[derive(Clone, Default)]
-    struct CapturedOutput(Arc<Mutex<Vec<u8>>>);
-
-    impl Write for CapturedOutput {
-        fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-            self.0.lock().unwrap().extend_from_slice(bytes);
-            Ok(bytes.len())
-        }
-        fn flush(&mut self) -> std::io::Result<()> {
-            Ok(())
-        }
-    }
-
-    impl CapturedOutput {
-        fn text(&self) -> String {
-            String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
-        }
-    }
-
-    fn start_status(verbose: u8) -> (StartStatus, CapturedOutput) {
-        let written = CapturedOutput::default();
+    /// Also returns a function that reads the output so far.
+    fn start_status(verbose: u8) -> (StartStatus, impl Fn() -> String) {
+        let file = tempfile::NamedTempFile::new().unwrap();
         let mut options = Options::default();
         options.verbose += verbose;
-        let console = Console::to_writers(&options, Box::new(std::io::sink()), Box::new(written.clone()));
-        (StartStatus::new(&console), written)
+        let console = Console::to_writers(&options, Box::new(std::io::sink()), Box::new(file.reopen().unwrap()));
+        (StartStatus::new(&console), move || std::fs::read_to_string(file.path()).unwrap())
     }
 
     /// Rows for the processes `a` and `b` of one cluster.
@@ -169,7 +150,7 @@ mod tests {
         for (a, b) in [("starting", "starting"), ("suspect", "live"), ("live", "live"), ("live", "live")] {
             status.show(rows(a, b), Duration::ZERO);
         }
-        assert_eq!(written.text(), "waiting for 2 servers to start\ncluster alpha: ready\n");
+        assert_eq!(written(), "waiting for 2 servers to start\ncluster alpha: ready\n");
     }
 
     #[test]
@@ -178,7 +159,7 @@ mod tests {
         for b in ["starting", "live", "live"] {
             status.show(rows("starting", b), Duration::ZERO);
         }
-        assert_eq!(written.text(), "waiting for 2 servers to start\na: starting\nb: starting\nb: live\n");
+        assert_eq!(written(), "waiting for 2 servers to start\na: starting\nb: starting\nb: live\n");
     }
 
     #[test]
@@ -186,7 +167,7 @@ mod tests {
         let (mut status, written) = start_status(0);
         status.show(rows("starting", "starting"), Duration::ZERO);
         status.show(rows("starting", "live"), SLOW_AFTER);
-        assert!(written.text().ends_with("longer than usual\na: starting\nb: live\n"), "{}", written.text());
+        assert!(written().ends_with("longer than usual\na: starting\nb: live\n"), "{}", written());
     }
 
     #[test]
@@ -194,7 +175,7 @@ mod tests {
         let (mut status, written) = start_status(0);
         status.enable_details();
         status.show(rows("does not run", "live"), Duration::ZERO);
-        assert!(written.text().ends_with("a: does not run\nb: live\n"), "{}", written.text());
+        assert!(written().ends_with("a: does not run\nb: live\n"), "{}", written());
     }
 
     #[test]
