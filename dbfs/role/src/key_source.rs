@@ -1,7 +1,7 @@
 //! Gets the master keys from a file or a command: the `encryption` section of the configuration.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use cli::context::Context;
@@ -11,9 +11,10 @@ use common::time::Clock;
 use proto::error::ErrorCode;
 use serde::{Deserialize, Serialize};
 
+use crate::lifeline::ChildGuard;
+
 /// How long a key command may run.
 const COMMAND_TIME_MAX: Duration = Duration::from_secs(60);
-const EXIT_POLL_PERIOD: Duration = Duration::from_millis(10);
 
 /// The source of the master keys. If both fields are empty, encryption is off.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,16 +51,6 @@ impl KeySource {
     }
 }
 
-/// A child process that is killed when this is dropped.
-struct ChildGuard(Child);
-
-impl Drop for ChildGuard {
-    fn drop(&mut self) {
-        // `kill` and `wait` fail only if the process has already ended.
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
-
 /// Reads the keys from the program's stdout. Its stderr goes to the log.
 async fn run_command(clock: &Clock, program: &str, arguments: &[String]) -> Result<MasterKeys, String> {
     let spawned = Command::new(program).args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
@@ -67,12 +58,9 @@ async fn run_command(clock: &Clock, program: &str, arguments: &[String]) -> Resu
     let output = child.0.stdout.take().ok_or("it has no output")?;
     let finishing = async {
         let keys = tokio::task::spawn_blocking(|| MasterKeys::read(output)).await.map_err(|error| error.to_string())?;
-        loop {
-            match child.0.try_wait().map_err(|error| error.to_string())? {
-                Some(status) if status.success() => return keys.map_err(|reason| format!("its output: {reason}")),
-                Some(status) => return Err(format!("it failed ({status})")),
-                None => clock.sleep(EXIT_POLL_PERIOD).await,
-            }
+        match child.wait(clock).await.map_err(|error| error.to_string())? {
+            status if status.success() => keys.map_err(|reason| format!("its output: {reason}")),
+            status => Err(format!("it failed ({status})")),
         }
     };
     let outcome = clock.timeout(COMMAND_TIME_MAX, finishing).await;

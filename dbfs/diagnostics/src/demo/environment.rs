@@ -1,8 +1,7 @@
 //! The demo's temporary installation, and a helper that runs commands against it as a user would.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::process::{Command, Stdio};
 
 use cli::context::Context;
 use cli::options::Environment;
@@ -15,6 +14,7 @@ use install::local::launch::LocalProcesses;
 use install::local::layout::{Durability, InstallationDir, Plan, Size};
 use install::local::{process, provision, up};
 use proto::error::ErrorCode;
+use role::lifeline::ChildGuard;
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -27,24 +27,12 @@ const DISK_FACTOR: u64 = 12;
 /// The name of the mount point in the temporary directory.
 pub(super) const MOUNT_POINT: &str = "mount";
 
-const POLL: Duration = Duration::from_millis(10);
-
-/// A running command, killed when this is dropped.
-struct ChildGuard(Child);
-
-impl Drop for ChildGuard {
-    fn drop(&mut self) {
-        // An error means that the command has ended already.
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
-
 /// The installation, its temporary directory and its environment.
 pub(super) struct DemoEnvironment {
     /// The command context, with the temporary directory as `HOME`.
     pub(super) context: Context,
     pub(super) plan: Plan,
-    pub(super) processes: Option<LocalProcesses>,
+    pub(super) processes: LocalProcesses,
     pub(super) home: InstallationDir,
     directory: TempDir,
     keep: bool,
@@ -71,29 +59,17 @@ impl DemoEnvironment {
         let plan = up::create(&context, &home, size, 1, Durability::Full, None, |config| {
             config.chunkserver.timings.dead_after = DEAD_AFTER;
         })?;
-        Ok(Self {
-            processes: Some(LocalProcesses::new(home.clone(), process::RunningProcesses::default())),
-            context,
-            plan,
-            directory,
-            home,
-            keep,
-        })
+        let processes = LocalProcesses::new(home.clone(), process::RunningProcesses::default());
+        Ok(Self { context, plan, processes, home, directory, keep })
     }
 
     /// Starts the installation and waits until it is ready.
     pub(super) async fn start(&mut self) -> Result<Client, Failure> {
-        let processes = self.processes.as_mut().ok_or_else(stopped_error)?;
-        let started = up::bring_up(&self.context, &self.home, &mut self.plan, processes).await?;
+        let started = up::bring_up(&self.context, &self.home, &mut self.plan, &mut self.processes).await?;
         match started.missing.first() {
             Some(ended) => Err(Failure::of(ErrorCode::ChildEnded, ended.to_string())),
             None => Ok(started.client),
         }
-    }
-
-    /// Sends SIGKILL to the process `name`, to simulate a power cut.
-    pub(super) fn kill(&mut self, name: &str) -> Result<(), Failure> {
-        self.processes.as_mut().ok_or_else(stopped_error)?.kill(name)
     }
 
     pub(super) fn directory(&self) -> &Path {
@@ -170,26 +146,18 @@ impl DemoEnvironment {
             }
         }
         let mut running = ChildGuard(command.spawn().map_err(fail)?);
-        let status = loop {
-            if let Some(status) = running.0.try_wait().map_err(fail)? {
-                break status;
-            }
-            self.context.seams.clock.sleep(POLL).await;
-        };
-        if status.code() == Some(expected.number().into()) {
-            return Ok(());
-        }
-        let message = format!("dbfs {shown} ended with {status}; expected status {}", expected.number());
-        Err(Failure::of(ErrorCode::Demo, message))
+        let status = running.wait(&self.context.seams.clock).await.map_err(fail)?;
+        expect(status.code() == Some(expected.number().into()), || {
+            format!("dbfs {shown} ended with {status}; expected status {}", expected.number())
+        })
     }
 
     /// Stops the installation and deletes its directory. If the directory is to be kept, prints its path instead.
-    pub(super) async fn clean_up(mut self) -> Result<(), Failure> {
-        if let Some(processes) = self.processes.take() {
-            processes.stop(&self.context.seams.clock).await;
-        }
+    pub(super) async fn clean_up(self) -> Result<(), Failure> {
+        let mount_point = self.scratch_path(MOUNT_POINT);
+        self.processes.stop(&self.context.seams.clock).await;
         // With the servers gone, an interrupted `dbfs mount` can no longer succeed after this.
-        mount_command::unmount::discard(&self.scratch_path(MOUNT_POINT), &self.context.seams.clock).await?;
+        mount_command::unmount::discard(&mount_point, &self.context.seams.clock).await?;
         let path = self.directory.path().to_owned();
         if self.keep {
             let path = self.directory.keep();
@@ -200,6 +168,10 @@ impl DemoEnvironment {
     }
 }
 
-fn stopped_error() -> Failure {
-    Failure::of(ErrorCode::NotRunning, "the demo installation is not running")
+pub(super) fn demo_failure(message: String) -> Failure {
+    Failure::of(ErrorCode::Demo, message)
+}
+
+pub(super) fn expect(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), Failure> {
+    if holds { Ok(()) } else { Err(demo_failure(otherwise())) }
 }

@@ -2,9 +2,8 @@
 
 use cli::output::failure::{Exit, Failure};
 use client::Client;
-use proto::error::ErrorCode;
 
-use super::environment::DemoEnvironment;
+use super::environment::{DemoEnvironment, expect};
 
 const STORE: &str = "sessions";
 const GREETING: &str = "hello";
@@ -22,9 +21,8 @@ pub(super) async fn read_back(demo: &DemoEnvironment, client: &Client) -> Result
     let store = client.open_store(STORE).await?;
     for (key, expected) in [("greeting", GREETING), ("visits", "2")] {
         let value = store.get(key).await?;
-        if value.as_deref() != Some(expected.as_bytes()) {
-            return Err(Failure::of(ErrorCode::Demo, format!("key {key} has the value {value:?}, not {expected}")));
-        }
+        let is_intact = value.as_deref() == Some(expected.as_bytes());
+        expect(is_intact, || format!("key {key} has the value {value:?}, not {expected}"))?;
     }
     demo.print_result("no write was lost, and each increment counted once")
 }

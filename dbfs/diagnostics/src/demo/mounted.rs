@@ -4,9 +4,8 @@ use cli::output::failure::{Exit, Failure};
 use client::Client;
 use client::download::{DownloadOptions, Sink};
 use mount_command::checks::check_fuse;
-use proto::error::ErrorCode;
 
-use super::environment::{DemoEnvironment, MOUNT_POINT};
+use super::environment::{DemoEnvironment, MOUNT_POINT, expect};
 
 const NAME: &str = "mounted.txt";
 const CONTENT: &str = "Written with open, write and close.\n";
@@ -21,9 +20,8 @@ pub(super) async fn round_trip(demo: &DemoEnvironment, client: &Client) -> Resul
     demo.dbfs(&["mount", "/admin", &shown, "--detach"], Exit::Ok).await?;
     tokio::fs::write(&file, CONTENT).await.map_err(|error| Failure::local("cannot write", &file, &error))?;
     client.download(&format!("/admin/{NAME}").parse()?, Sink::file(&copy), DownloadOptions::default()).await?;
-    if std::fs::read(&copy).map_err(|error| Failure::local("cannot read", &copy, &error))? != CONTENT.as_bytes() {
-        return Err(Failure::of(ErrorCode::Demo, format!("/admin/{NAME} differs from the bytes that were written")));
-    }
+    let stored = std::fs::read(&copy).map_err(|error| Failure::local("cannot read", &copy, &error))?;
+    expect(stored == CONTENT.as_bytes(), || format!("/admin/{NAME} differs from the bytes that were written"))?;
     demo.dbfs(&["unmount", &shown], Exit::Ok).await?;
     demo.print_result("a file that was written to the mount was stored as soon as it was closed")
 }

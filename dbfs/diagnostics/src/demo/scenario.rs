@@ -16,10 +16,9 @@ use common::ids::{Digest, NodeId};
 use common::path::RemotePath;
 use common::task;
 use common::units::ByteCount;
-use proto::error::ErrorCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::environment::DemoEnvironment;
+use super::environment::{DemoEnvironment, demo_failure, expect};
 use super::sample_files::{self, LEFT_OUT, SampleFiles};
 use super::{key_value, mounted, web};
 
@@ -150,7 +149,7 @@ async fn kill_node(
     let status = client.monitoring().status().await?;
     let name = node_name(&status, &cluster, primary)?;
     let at = progress.now();
-    demo.kill(&name)?;
+    demo.processes.kill(&name)?;
     demo.print_result(&format!(
         "killed {name}, a primary of this upload, with {} of {} sent",
         ByteCount::new(at.bytes_done),
@@ -200,7 +199,7 @@ async fn kill_leader(demo: &mut DemoEnvironment, client: &Client, name: &str) ->
     let (cluster, leader, term) = (&cluster.name, cluster.leader.as_ref(), cluster.term);
     let leader = leader.ok_or_else(|| demo_failure(format!("cluster {cluster} has no leader")))?;
     let began = clock.now();
-    demo.kill(leader)?;
+    demo.processes.kill(leader)?;
     demo.print_result(&format!("killed {leader}, the leader of {cluster} in term {term}"))?;
     loop {
         let now = client.monitoring().status().await?;
@@ -324,7 +323,7 @@ async fn kill_cluster(demo: &mut DemoEnvironment, client: &Client, dead: &[Strin
     let cluster = demo.plan.clusters.iter().find(|cluster| Some(&cluster.name) == victim.as_ref()).cloned();
     let cluster = cluster.ok_or_else(|| demo_failure(format!("no cluster stores {remote}")))?;
     for node in cluster.nodes.iter().filter(|node| !dead.contains(&node.name)) {
-        demo.kill(&node.name)?;
+        demo.processes.kill(&node.name)?;
     }
     let began = clock.now();
     demo.print_result(&format!("killed every node of cluster {}", cluster.name))?;
@@ -350,12 +349,4 @@ fn path(text: &str) -> Result<RemotePath, Failure> {
 
 fn count(files: usize) -> String {
     human::count(files as u64, "file")
-}
-
-fn demo_failure(message: String) -> Failure {
-    Failure::of(ErrorCode::Demo, message)
-}
-
-fn expect(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), Failure> {
-    if holds { Ok(()) } else { Err(demo_failure(otherwise())) }
 }

@@ -10,10 +10,9 @@ use hyper::Request;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::http::request::Builder;
 use hyper_util::rt::TokioIo;
-use proto::error::ErrorCode;
 use serde_json::{Value, json};
 
-use super::environment::DemoEnvironment;
+use super::environment::{DemoEnvironment, demo_failure, expect};
 use super::sample_files;
 
 const FILE: &str = "/admin/web.bin";
@@ -38,9 +37,8 @@ pub(super) async fn round_trip(demo: &DemoEnvironment, client: &Client) -> Resul
     let route = format!("/api/v1/files{FILE}");
     send(demo, Request::put(&route).header(AUTHORIZATION, &bearer), content.clone()).await?;
     let copy = send(demo, Request::get(&route).header(AUTHORIZATION, &bearer), Bytes::new()).await?;
-    if copy != content || client.stat(&FILE.parse()?).await?.digest() != Some(digest) {
-        return Err(Failure::of(ErrorCode::Demo, format!("{FILE} differs from its source")));
-    }
+    let is_intact = copy == content && client.stat(&FILE.parse()?).await?.digest() == Some(digest);
+    expect(is_intact, || format!("{FILE} differs from its source"))?;
     demo.print_result(&format!("{SIZE} stored and read back intact over HTTP"))
 }
 
@@ -57,10 +55,8 @@ async fn send(demo: &DemoEnvironment, request: Builder, body: Bytes) -> Result<B
         Ok::<_, Cause>((shown, response.status(), response.collect().await?.to_bytes()))
     };
     let (shown, status, body) =
-        exchange.await.map_err(|error| Failure::of(ErrorCode::Demo, format!("an HTTP request failed: {error}")))?;
-    if !status.is_success() {
-        return Err(Failure::of(ErrorCode::Demo, format!("{shown}: {status}: {}", String::from_utf8_lossy(&body))));
-    }
+        exchange.await.map_err(|error| demo_failure(format!("an HTTP request failed: {error}")))?;
+    expect(status.is_success(), || format!("{shown}: {status}: {}", String::from_utf8_lossy(&body)))?;
     demo.print_result(&format!("{shown}: {status}"))?;
     Ok(body)
 }
