@@ -81,7 +81,7 @@ async fn blocking(
 ) -> Result<f64, Error> {
     let (clock, place) = (clock.clone(), directory.to_owned());
     let outcome = tokio::task::spawn_blocking(move || work(&clock, &place)).await;
-    outcome.map_err(io::Error::other).flatten().map_err(|error| Error::local("measure the disk at", directory, error))
+    outcome.map_err(io::Error::other).flatten().map_err(|source| Error::Disk { path: directory.to_owned(), source })
 }
 
 fn create_temp_file(directory: &Path) -> io::Result<tempfile::NamedTempFile> {

@@ -106,8 +106,7 @@ impl Wire {
             let address = listener.address();
             let (mut clients, mut echoes) = (Vec::new(), tokio::task::JoinSet::new());
             for _ in 0..at_once {
-                let accepted = accept(listener.as_mut(), wire.tls.as_ref().map(|keys| &keys.server));
-                let (client, server) = tokio::try_join!(wire.connect(&address), accepted)?;
+                let (client, server) = tokio::try_join!(wire.connect(&address), wire.accept(listener.as_mut()))?;
                 echoes.spawn(task::boxed(echo(server)));
                 clients.push(client);
             }
@@ -127,16 +126,14 @@ impl Wire {
         let mut last = self.network.bind("127.0.0.1:0").await?;
         let mut first = self.network.bind("127.0.0.1:0").await?;
         let (last_address, first_address) = (last.address(), first.address());
-        let keys = self.tls.as_ref().map(|keys| &keys.server);
         let mut hops = tokio::task::JoinSet::new();
         for _ in 0..CONNECTIONS {
-            let (to_last, end) = tokio::try_join!(self.connect(&last_address), accept(last.as_mut(), keys))?;
+            let (to_last, end) = tokio::try_join!(self.connect(&last_address), self.accept(last.as_mut()))?;
             hops.spawn(task::boxed(discard(end)));
             let source = match chain {
                 Chain::OneHop => to_last,
                 Chain::TwoHops => {
-                    let (source, middle) =
-                        tokio::try_join!(self.connect(&first_address), accept(first.as_mut(), keys))?;
+                    let (source, middle) = tokio::try_join!(self.connect(&first_address), self.accept(first.as_mut()))?;
                     hops.spawn(task::boxed(relay(middle, to_last)));
                     source
                 }
@@ -147,6 +144,12 @@ impl Wire {
             ended.map_err(io::Error::other)??;
         }
         Ok(())
+    }
+
+    async fn accept(&self, listener: &mut dyn Listen) -> io::Result<Connection> {
+        let (connection, _) = listener.accept().await?;
+        let Some(keys) = &self.tls else { return Ok(connection) };
+        Ok(Box::new(TlsAcceptor::from(Arc::clone(&keys.server)).accept(connection).await?))
     }
 
     async fn connect(&self, address: &str) -> io::Result<Connection> {
@@ -161,12 +164,6 @@ impl Wire {
 async fn run_on_all_cpus(work: impl Future<Output = io::Result<f64>> + Send + 'static) -> Result<f64, Error> {
     let run = || tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(work);
     tokio::task::spawn_blocking(run).await.map_err(io::Error::other).flatten().map_err(Error::Network)
-}
-
-async fn accept(listener: &mut dyn Listen, tls: Option<&Arc<ServerConfig>>) -> io::Result<Connection> {
-    let (connection, _) = listener.accept().await?;
-    let Some(tls) = tls else { return Ok(connection) };
-    Ok(Box::new(TlsAcceptor::from(Arc::clone(tls)).accept(connection).await?))
 }
 
 /// Sends `frames` frames and waits until the last hop has read them all. The last hop then closes its connection, which

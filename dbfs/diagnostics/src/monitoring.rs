@@ -60,12 +60,9 @@ pub fn run(context: &Context, args: Args) -> Result<(), Failure> {
             let mut job = vec!["honor_labels: true".to_owned()];
             job.extend(authorization.clone());
             job.extend(describe_targets(context, data, authorization.as_deref())?);
-            let rules = match rules {
-                Some(rules) => {
-                    Some(rules.canonicalize().map_err(|error| Failure::local("cannot read", &rules, &error))?)
-                }
-                None => None,
-            };
+            let resolve =
+                |rules: PathBuf| rules.canonicalize().map_err(|error| Failure::local("cannot read", &rules, &error));
+            let rules = rules.map(resolve).transpose()?;
             ("config", prometheus_config(&job, rules.as_ref().map(|rules| rules.display().to_string())))
         }
         Command::Metrics => ("page", metrics_reference()),

@@ -127,7 +127,7 @@ async fn measure_baselines(context: &Context, directory: &Path, bytes: ByteCount
 
 fn failure(error: bench::Error) -> Failure {
     match error {
-        bench::Error::Local { action, path, source } => Failure::local(&format!("cannot {action}"), &path, &source),
+        bench::Error::Disk { path, source } => Failure::local("cannot measure the disk at", &path, &source),
         bench::Error::Network(source) => {
             Failure::new(Exit::Other, ErrorCode::Transport, format!("cannot measure the network: {source}"))
         }

@@ -77,19 +77,29 @@ impl Redactor {
     /// Replaces known user names, and words that look like keys or tokens.
     fn redact_words(&self, line: &str) -> String {
         let is_inside = |c: char| c.is_ascii_alphanumeric() || "+/_=-.".contains(c);
-        replace_words(line, is_inside, |word| {
-            let has = |kind: fn(&char) -> bool| word.chars().any(|c| kind(&c));
-            let is_random = word.len() >= RANDOM_LENGTH_MIN
-                && has(char::is_ascii_lowercase)
-                && has(char::is_ascii_uppercase)
-                && has(char::is_ascii_digit);
-            let is_user = !self.keeps_names && self.users.iter().any(|user| user == word);
-            match (is_random && !word.starts_with('/'), is_user) {
-                (true, _) => Some(SECRET),
-                (false, true) => Some(NAME),
-                (false, false) => None,
-            }
-        })
+        let mut clean = String::new();
+        let mut rest = line;
+        while let Some(begin) = rest.find(is_inside) {
+            let (between, from) = rest.split_at(begin);
+            let (word, behind) = from.split_at(from.find(|c| !is_inside(c)).unwrap_or(from.len()));
+            clean.push_str(between);
+            clean.push_str(self.redact_word(word));
+            rest = behind;
+        }
+        clean + rest
+    }
+
+    fn redact_word<'a>(&self, word: &'a str) -> &'a str {
+        let has = |kind: fn(&char) -> bool| word.chars().any(|c| kind(&c));
+        let is_random = word.len() >= RANDOM_LENGTH_MIN
+            && has(char::is_ascii_lowercase)
+            && has(char::is_ascii_uppercase)
+            && has(char::is_ascii_digit);
+        match word {
+            _ if is_random && !word.starts_with('/') => SECRET,
+            _ if !self.keeps_names && self.users.iter().any(|user| user == word) => NAME,
+            _ => word,
+        }
     }
 
     /// Truncates `line` at the first path that may name a stored file. Such a path may contain spaces, so its end is
@@ -123,24 +133,6 @@ fn value_length(text: &str, ends_with_line: bool) -> usize {
         None => value.find(|c: char| c.is_whitespace() || c == ',' || c == '}'),
     };
     spaces + end.unwrap_or(value.len())
-}
-
-/// Replaces each word for which `replacement` returns a value. A word is a run of characters that satisfy `inside`.
-fn replace_words(
-    line: &str,
-    inside: impl Fn(char) -> bool,
-    replacement: impl Fn(&str) -> Option<&'static str>,
-) -> String {
-    let mut clean = String::new();
-    let mut rest = line;
-    while let Some(begin) = rest.find(&inside) {
-        let (between, from) = rest.split_at(begin);
-        let (word, behind) = from.split_at(from.find(|c| !inside(c)).unwrap_or(from.len()));
-        clean.push_str(between);
-        clean.push_str(replacement(word).unwrap_or(word));
-        rest = behind;
-    }
-    clean + rest
 }
 
 /// Redacts PEM keys and certificates, including those with escaped line breaks. An unterminated block is redacted to

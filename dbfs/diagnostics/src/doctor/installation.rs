@@ -37,18 +37,12 @@ pub(super) async fn check(context: &Context) -> Result<Vec<Finding>, Failure> {
     let (reached, compared, keys) =
         tokio::try_join!(reaching, comparing, super::encryption::compare(context, &installation))?;
     findings.extend(compared.into_iter().chain(keys));
-    findings.extend(match reached.unreachable.is_empty() {
-        true => {
-            vec![Finding::ok(format!(
-                "all {} addresses of the running servers can be reached from here",
-                reached.addresses
-            ))]
-        }
-        false => {
-            let remedy = "check that the server is running, the address that it advertises, and any firewalls";
-            reached.unreachable.into_iter().map(|text| Finding::problem(text, remedy)).collect()
-        }
-    });
+    if reached.unreachable.is_empty() {
+        let text = format!("all {} addresses of the running servers can be reached from here", reached.addresses);
+        findings.push(Finding::ok(text));
+    }
+    let remedy = "check that the server is running, the address that it advertises, and any firewalls";
+    findings.extend(reached.unreachable.into_iter().map(|text| Finding::problem(text, remedy)));
     let expiring = reached.expiring.into_iter();
     findings.extend(expiring.map(|text| Finding::problem(text, renewal.fix())));
     Ok(findings)

@@ -64,8 +64,7 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
     let port = |key, address: &String| Port { key, address: address.clone() };
     let is_supernode = !supernode.data_dir.as_os_str().is_empty();
     if is_supernode {
-        let valid = supernode.validate().map_err(|error| chain(&error));
-        findings.push(check_config("supernode", valid));
+        findings.push(check_config("supernode", supernode.validate()));
         findings.extend(super::sso::check_config(&supernode.sso));
         findings.extend(check_identity(&supernode.identity_dir, renewal, now));
         servers.push((
@@ -85,8 +84,7 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
         peers.extend(gateway.supernodes);
     }
     if !chunkserver.data_dir.as_os_str().is_empty() || !(is_supernode || is_gateway) {
-        let valid = chunkserver.validate().map_err(|error| chain(&error));
-        findings.push(check_config("chunkserver", valid));
+        findings.push(check_config("chunkserver", chunkserver.validate()));
         findings.extend(check_identity(&chunkserver.identity_dir, renewal, now));
         let kv = &chunkserver.kv;
         if kv.tls {
@@ -126,8 +124,7 @@ pub(super) async fn check(context: &Context, file: &Path) -> Result<Vec<Finding>
 }
 
 fn check_gateway(config: &gateway::Config, metrics: &str, renewal: Renewal, now: WallTime) -> Vec<Finding> {
-    let valid = config.validate().map_err(|error| chain(&error));
-    let mut findings = vec![check_config("gateway", valid)];
+    let mut findings = vec![check_config("gateway", config.validate())];
     findings.extend(check_identity(&config.identity_dir, renewal, now));
     if certificate_in(&config.identity_dir).is_ok_and(|own| !peer_has_role(Some(&[own]), &Role::Gateway)) {
         let fix = "`dbfs cert issue --gateway` writes a new identity";
@@ -143,10 +140,10 @@ fn check_gateway(config: &gateway::Config, metrics: &str, renewal: Renewal, now:
     findings
 }
 
-fn check_config(role: &str, valid: Result<(), String>) -> Finding {
+fn check_config(role: &str, valid: Result<(), impl std::error::Error + 'static>) -> Finding {
     match valid {
         Ok(()) => Finding::ok(format!("the configuration of the {role} is valid")),
-        Err(reason) => Finding::problem(reason, "correct the file; `dbfs config-defaults` explains every key"),
+        Err(error) => Finding::problem(chain(&error), "correct the file; `dbfs config-defaults` explains every key"),
     }
 }
 

@@ -71,12 +71,8 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
             }
         }
     }
-    match problems {
-        0 => Ok(()),
-        _ => Err(Failure::new(
-            Exit::Other,
-            ErrorCode::Problems,
-            format!("{} found", human::count(problems as u64, "problem")),
-        )),
+    if problems == 0 {
+        return Ok(());
     }
+    Err(Failure::new(Exit::Other, ErrorCode::Problems, format!("{} found", human::count(problems as u64, "problem"))))
 }
