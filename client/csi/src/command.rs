@@ -11,8 +11,9 @@ use server::seams::Seams;
 
 use crate::identity::{DEFAULT_NAME, parse_driver_name};
 use crate::node::service::NodeService;
-use crate::socket::{self, Listener};
+use crate::socket::{self, Listener, Routes};
 use crate::state::StateDirectory;
+use crate::v1::node_server::NodeServer;
 use crate::{controller, mounter};
 
 /// Runs a part of the CSI driver, which gives volumes to Kubernetes pods
@@ -120,8 +121,9 @@ async fn run_node(context: &Context, args: NodeArgs) -> Result<(), Failure> {
     let listener = listen(&plugin.socket)?;
     let service = Arc::new(NodeService::new(host.node_name, state, seams.clock.clone()));
     task::spawn(Arc::clone(&service).repair_periodically());
+    let routes = Routes::new(NodeServer::from_arc(service));
     let serving = async {
-        socket::serve_node(listener, &plugin.driver_name, service, context.shutdown.clone())
+        socket::serve_plugin(listener, &plugin.driver_name, routes, context.shutdown.clone())
             .await
             .map_err(|error| Failure::local("cannot serve", &plugin.socket, &error))
     };

@@ -30,9 +30,9 @@ use parameters::Capacity;
 use volume::Volume;
 use volume_id::VolumeId;
 
-use crate::socket::Listener;
-use crate::v1;
+use crate::socket::{Listener, Routes, serve_plugin};
 use crate::v1::controller_service_capability::{Rpc, Type, rpc};
+use crate::v1::{self, Reply};
 use crate::volume::{PATH, mount_flags};
 
 /// Each creation makes the leader hash a password, which competes with logins.
@@ -51,7 +51,8 @@ pub(super) async fn serve(context: &Context, listener: Listener, driver: &str, s
         clock: seams.clock.clone(),
         random: seams.random.clone(),
     };
-    let server = crate::socket::serve_controller(listener, driver, Arc::new(controller), seams.shutdown.clone());
+    let routes = Routes::new(v1::controller_server::ControllerServer::new(controller));
+    let server = serve_plugin(listener, driver, routes, seams.shutdown.clone());
     let served = tokio::select! {
         served = server => served,
         never = Box::pin(login::maintain(context, &credentials, &sender, seams)) => match never {},
@@ -86,10 +87,7 @@ impl Controller {
 
 #[tonic::async_trait]
 impl v1::controller_server::Controller for Controller {
-    async fn create_volume(
-        &self,
-        request: Request<v1::CreateVolumeRequest>,
-    ) -> Result<Response<v1::CreateVolumeResponse>, Status> {
+    async fn create_volume(&self, request: Request<v1::CreateVolumeRequest>) -> Reply<v1::CreateVolumeResponse> {
         let request = request.into_inner();
         if request.name.is_empty() || request.volume_capabilities.is_empty() {
             return Err(Status::invalid_argument("the name or the volume capabilities are missing"));
@@ -121,10 +119,7 @@ impl v1::controller_server::Controller for Controller {
         Ok(Response::new(v1::CreateVolumeResponse { volume: Some(volume) }))
     }
 
-    async fn delete_volume(
-        &self,
-        request: Request<v1::DeleteVolumeRequest>,
-    ) -> Result<Response<v1::DeleteVolumeResponse>, Status> {
+    async fn delete_volume(&self, request: Request<v1::DeleteVolumeRequest>) -> Reply<v1::DeleteVolumeResponse> {
         match self.parse_id(&request.get_ref().volume_id) {
             Ok(id) => {
                 let volume = self.open(&id).await?;
@@ -143,7 +138,7 @@ impl v1::controller_server::Controller for Controller {
     async fn controller_expand_volume(
         &self,
         request: Request<v1::ControllerExpandVolumeRequest>,
-    ) -> Result<Response<v1::ControllerExpandVolumeResponse>, Status> {
+    ) -> Reply<v1::ControllerExpandVolumeResponse> {
         let request = request.into_inner();
         let range = request.capacity_range.filter(|range| *range != v1::CapacityRange::default());
         let capacity = Capacity::try_from(range.ok_or_else(|| Status::invalid_argument("the capacity is missing"))?)?;
@@ -159,7 +154,7 @@ impl v1::controller_server::Controller for Controller {
     async fn validate_volume_capabilities(
         &self,
         request: Request<v1::ValidateVolumeCapabilitiesRequest>,
-    ) -> Result<Response<v1::ValidateVolumeCapabilitiesResponse>, Status> {
+    ) -> Reply<v1::ValidateVolumeCapabilitiesResponse> {
         let v1::ValidateVolumeCapabilitiesRequest { volume_id, volume_capabilities } = request.into_inner();
         if volume_capabilities.is_empty() {
             return Err(Status::invalid_argument("the volume capabilities are missing"));
@@ -178,7 +173,7 @@ impl v1::controller_server::Controller for Controller {
     async fn controller_get_capabilities(
         &self,
         _: Request<v1::ControllerGetCapabilitiesRequest>,
-    ) -> Result<Response<v1::ControllerGetCapabilitiesResponse>, Status> {
+    ) -> Reply<v1::ControllerGetCapabilitiesResponse> {
         let capabilities = [rpc::Type::CreateDeleteVolume, rpc::Type::ExpandVolume, rpc::Type::SingleNodeMultiWriter]
             .map(|it| v1::ControllerServiceCapability { r#type: Some(Type::Rpc(Rpc { r#type: it.into() })) });
         Ok(Response::new(v1::ControllerGetCapabilitiesResponse { capabilities: capabilities.into() }))

@@ -1,9 +1,9 @@
 //! The driver's name, and the Identity service, which is the same on the controller and on the nodes.
 
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
-use crate::v1;
 use crate::v1::plugin_capability::{Service, Type, VolumeExpansion, service, volume_expansion};
+use crate::v1::{self, Reply};
 
 pub(crate) const DEFAULT_NAME: &str = "csi.dbfs";
 const NAME_BYTES_MAX: usize = 63;
@@ -30,10 +30,7 @@ pub(crate) struct Identity {
 
 #[tonic::async_trait]
 impl v1::identity_server::Identity for Identity {
-    async fn get_plugin_info(
-        &self,
-        _: Request<v1::GetPluginInfoRequest>,
-    ) -> Result<Response<v1::GetPluginInfoResponse>, Status> {
+    async fn get_plugin_info(&self, _: Request<v1::GetPluginInfoRequest>) -> Reply<v1::GetPluginInfoResponse> {
         let vendor_version = env!("CARGO_PKG_VERSION").to_owned();
         Ok(Response::new(v1::GetPluginInfoResponse { name: self.driver.clone(), vendor_version }))
     }
@@ -41,7 +38,7 @@ impl v1::identity_server::Identity for Identity {
     async fn get_plugin_capabilities(
         &self,
         _: Request<v1::GetPluginCapabilitiesRequest>,
-    ) -> Result<Response<v1::GetPluginCapabilitiesResponse>, Status> {
+    ) -> Reply<v1::GetPluginCapabilitiesResponse> {
         let types = [
             Type::Service(Service { r#type: service::Type::ControllerService.into() }),
             Type::VolumeExpansion(VolumeExpansion { r#type: volume_expansion::Type::Online.into() }),
@@ -51,7 +48,7 @@ impl v1::identity_server::Identity for Identity {
     }
 
     /// Succeeds during an outage of the servers too, because restarting the driver would not help.
-    async fn probe(&self, _: Request<v1::ProbeRequest>) -> Result<Response<v1::ProbeResponse>, Status> {
+    async fn probe(&self, _: Request<v1::ProbeRequest>) -> Reply<v1::ProbeResponse> {
         Ok(Response::new(v1::ProbeResponse {}))
     }
 }

@@ -8,7 +8,6 @@ use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use common::shutdown::Shutdown;
@@ -24,9 +23,7 @@ use tower::ServiceExt;
 use tower::util::BoxCloneService;
 
 use crate::identity::Identity;
-use crate::v1::controller_server::{Controller, ControllerServer};
 use crate::v1::identity_server::IdentityServer;
-use crate::v1::node_server::{Node, NodeServer};
 
 /// The kernel's limit on the path of a socket.
 const PATH_BYTES_MAX: usize = 107;
@@ -36,7 +33,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a stopping server waits for calls in progress. Kubernetes repeats an interrupted call.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-type Routes = BoxCloneService<Request<Body>, Response<Body>, Infallible>;
+pub(crate) type Routes = BoxCloneService<Request<Body>, Response<Body>, Infallible>;
 
 /// A listening socket. Dropping it deletes its file.
 #[derive(Debug)]
@@ -116,33 +113,19 @@ fn remove_stale(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Serves the Identity and Node services until `shutdown`.
-pub(crate) async fn serve_node(
+/// Serves the Identity service beside `others`, until `shutdown`. `others` answers unknown calls with `Unimplemented`.
+pub(crate) async fn serve_plugin(
     listener: Listener,
     driver: &str,
-    node: Arc<impl Node>,
+    others: Routes,
     shutdown: Shutdown,
 ) -> io::Result<()> {
-    serve(listener, add_identity(driver, Routes::new(NodeServer::from_arc(node))), shutdown).await
-}
-
-/// Serves the Identity and Controller services until `shutdown`.
-pub(crate) async fn serve_controller(
-    listener: Listener,
-    driver: &str,
-    controller: Arc<impl Controller>,
-    shutdown: Shutdown,
-) -> io::Result<()> {
-    serve(listener, add_identity(driver, Routes::new(ControllerServer::from_arc(controller))), shutdown).await
-}
-
-/// Unknown calls reach `others`, which answers them with `Unimplemented`.
-fn add_identity(driver: &str, others: Routes) -> Routes {
     let identity = Routes::new(IdentityServer::new(Identity { driver: driver.to_owned() }));
-    Routes::new(tower::service_fn(move |request: Request<Body>| {
+    let both = Routes::new(tower::service_fn(move |request: Request<Body>| {
         let service = if request.uri().path().starts_with("/csi.v1.Identity/") { &identity } else { &others };
         service.clone().oneshot(request)
-    }))
+    }));
+    serve(listener, both, shutdown).await
 }
 
 /// The future is boxed so that the server is compiled once, in this crate.

@@ -15,8 +15,8 @@ use super::requests::{check_text, to_local_path, to_name, to_publication, to_sta
 use super::usage;
 use crate::mounter::leftovers::count_unsaved_files;
 use crate::state::{StateDirectory, VolumeName};
-use crate::v1;
 use crate::v1::node_service_capability::{Rpc, Type, rpc};
+use crate::v1::{self, Reply};
 
 const REPAIR_PERIOD: Duration = Duration::from_secs(1);
 const CAPABILITIES: [rpc::Type; 4] = [
@@ -25,8 +25,6 @@ const CAPABILITIES: [rpc::Type; 4] = [
     rpc::Type::VolumeCondition,
     rpc::Type::SingleNodeMultiWriter,
 ];
-
-type Reply<T> = Result<Response<T>, Status>;
 
 pub(crate) struct NodeService {
     node_name: String,
