@@ -78,14 +78,10 @@ fn main() -> ExitCode {
     let work = runtime.spawn(task::boxed({
         let context = Arc::clone(&context);
         async move {
-            let hangup = if line.command.reloads_on_hangup() {
-                signals::Hangup::Reload(context.reload.clone())
-            } else {
-                signals::Hangup::End
-            };
+            let reload = line.command.reloads_on_hangup().then(|| context.reload.clone());
             let hurry = Shutdown::new();
             let second = matches!(line.command, Command::Mount(_)).then(|| hurry.clone());
-            let interrupted = match signals::listen(&shutdown, second, hangup) {
+            let interrupted = match signals::listen(&shutdown, second, reload) {
                 Ok(interrupted) => interrupted,
                 Err(error) => return fail_with_io_error(&context, "listen for signals", &error),
             };

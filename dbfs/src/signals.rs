@@ -13,15 +13,6 @@ use common::shutdown::Shutdown;
 use common::task;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// What a process does on SIGHUP. The signal is sent when the terminal closes, or by an operator.
-#[derive(Clone, Debug)]
-pub(crate) enum Hangup {
-    /// A command ends, unless it was started with SIGHUP ignored (`nohup`).
-    End,
-    /// A server reloads its certificates and keeps running.
-    Reload(Reload),
-}
-
 /// Whether SIGINT (Ctrl-C) started the shutdown.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Interrupted(Arc<AtomicBool>);
@@ -33,22 +24,22 @@ impl Interrupted {
 }
 
 /// Triggers `shutdown` at the first SIGINT or SIGTERM, then `second` if there is one, and exits at the next signal. A
-/// SIGINT or SIGHUP that was ignored when this process started stays ignored, except that a server always reloads on
-/// SIGHUP.
+/// SIGINT or SIGHUP that was ignored when this process started stays ignored, except that a server, which passes
+/// `reload`, always reloads on SIGHUP.
 pub(crate) fn listen(
     shutdown: &Shutdown,
     mut second: Option<Shutdown>,
-    hangup: Hangup,
+    reload: Option<Reload>,
 ) -> std::io::Result<Interrupted> {
     let ignored = ignored_signals();
     let is_ignored = |kind: SignalKind| ignored & (1 << (kind.as_raw_value() - 1)) != 0;
     let on = |kind| (!is_ignored(kind)).then(|| signal(kind)).transpose();
     let mut interrupt = on(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
-    let (mut ending, mut reloading) = match &hangup {
-        Hangup::End => (on(SignalKind::hangup())?, None),
+    let (mut ending, mut reloading) = match &reload {
+        None => (on(SignalKind::hangup())?, None),
         // Listen even if SIGHUP was ignored: a server started with `nohup` has to reload as well.
-        Hangup::Reload(_) => (None, Some(signal(SignalKind::hangup())?)),
+        Some(_) => (None, Some(signal(SignalKind::hangup())?)),
     };
     let (shutdown, interrupted) = (shutdown.clone(), Interrupted::default());
     let first = interrupted.clone();
@@ -61,7 +52,7 @@ pub(crate) fn listen(
                 _ = terminate.recv() => false,
                 () = next(&mut ending) => false,
                 () = next(&mut reloading) => {
-                    if let Hangup::Reload(reload) = &hangup {
+                    if let Some(reload) = &reload {
                         tracing::info!("received SIGHUP: reloading the certificates and the disks");
                         reload.request();
                     }
@@ -83,9 +74,7 @@ pub(crate) fn listen(
 /// Waits for the next signal, or forever if `signal` is `None`.
 async fn next(signal: &mut Option<Signal>) {
     match signal {
-        Some(signal) => {
-            signal.recv().await;
-        }
+        Some(signal) => _ = signal.recv().await,
         None => std::future::pending().await,
     }
 }
