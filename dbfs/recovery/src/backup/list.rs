@@ -9,6 +9,7 @@ use cli::output::human;
 use common::time::WallTime;
 use common::units::ByteCount;
 use proto::backup::v1::{BackupRecord, ListBackupsRequest};
+use proto::error::ErrorCode;
 use raft_server::backup::stored::{self, Backup, Manifest};
 use role::backup_failure::to_failure;
 use role::config::host;
@@ -102,5 +103,12 @@ fn to_json(ListedBackup { record, manifest, damage }: &ListedBackup) -> Value {
         "path": record.path, "host": record.host, "created_millis": record.created_wall_millis, "size": record.bytes,
         "scheduled": record.scheduled, "damage": damage.as_ref().map(|failure| &failure.message),
         "stores": stores, "missing_stores": missing, "key_id": key_id,
+    })
+}
+
+pub(super) fn latest_in(directory: &Path) -> Result<PathBuf, Failure> {
+    stored::find(directory).map_err(to_failure)?.pop().ok_or_else(|| {
+        Failure::of(ErrorCode::NotFound, format!("{} holds no backup", directory.display()))
+            .hint("name a directory that `dbfs backup create` or the supernodes wrote to")
     })
 }

@@ -16,7 +16,7 @@ use consensus::rebuild::{Rebuild, StoppedMember};
 use install::local::layout::{Kind, installation_dir};
 use install::machine::local::{LocalMachine, StoppedMachine};
 use proto::error::ErrorCode;
-use raft_server::backup::stored::{self, Backup, Verified};
+use raft_server::backup::stored::{Backup, Verified};
 use role::backup_failure::to_failure;
 use serde_json::json;
 
@@ -93,10 +93,7 @@ pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         return restore_store::run(context, &request).await;
     }
     let console = &context.console;
-    let latest = stored::find(&args.directory).map_err(to_failure)?.pop().ok_or_else(|| {
-        Failure::of(ErrorCode::NotFound, format!("{} holds no backup", args.directory.display()))
-            .hint("name a directory that `dbfs backup create` or the supernodes wrote to")
-    })?;
+    let latest = super::list::latest_in(&args.directory)?;
     let backup = Backup::open(&latest).map_err(to_failure)?;
     let machine = find_machine(context, &args)?;
     let plan = plan(context, &args, &backup, machine.as_ref()).await?;

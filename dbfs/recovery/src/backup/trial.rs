@@ -18,7 +18,7 @@ use common::time::{Clock, WallTime};
 use common::units::ByteCount;
 use consensus::copied::StateCopy;
 use proto::error::ErrorCode;
-use raft_server::backup::stored::{self, Backup, GroupCopy};
+use raft_server::backup::stored::{Backup, GroupCopy};
 use raft_server::row;
 use role::backup_failure::to_failure;
 use rusqlite::Connection;
@@ -70,10 +70,7 @@ struct Store {
 
 pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let console = &context.console;
-    let latest = stored::find(&args.directory).map_err(to_failure)?.pop().ok_or_else(|| {
-        Failure::of(ErrorCode::NotFound, format!("{} holds no backup", args.directory.display()))
-            .hint("name a directory that `dbfs backup create` or the supernodes wrote to")
-    })?;
+    let latest = super::list::latest_in(&args.directory)?;
     let backup = Backup::open(&latest).map_err(to_failure)?;
     let keys = match (&backup.manifest.data_key, args.key_file.as_deref()) {
         (None, _) => None,

@@ -56,9 +56,7 @@ impl History {
         let query = "SELECT b.name, h.key, h.sequence, h.version_id, h.marker, h.versioned, h.wall_millis
                      FROM history h JOIN buckets b USING (bucket_id) ORDER BY h.version_id";
         let (mut rows, is_complete) = tree.names.optional_rows::<Row>("history", query, ());
-        if !is_complete {
-            tree.report.record_loss("/", damaged("a part of the history is unreadable"))?;
-        }
+        tree.report.check_complete("the history", is_complete)?;
         rows.sort_by_key(|row| row.sequence);
         let mut keys = BTreeMap::<Key, KeyHistory>::new();
         for row in rows.into_iter().rev() {

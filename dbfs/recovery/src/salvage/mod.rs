@@ -67,7 +67,7 @@ use grants::GrantedPaths;
 use history::{History, Importer};
 use installation::Installation;
 use names::Names;
-use report::{Origin, Report, damaged};
+use report::{Origin, Report};
 use shares::SharedPaths;
 use sources::Sources;
 use tiers::{TierAccess, Tiers};
@@ -225,7 +225,7 @@ fn report_stores(names: &Names, report: &Report) -> Result<(), Failure> {
         let failure = Failure::of(ErrorCode::BucketState, "restore it with `dbfs backup restore --kv`");
         report.record_loss(&format!("key-value store {store}"), failure)?;
     }
-    if is_complete { Ok(()) } else { report.record_loss("/", damaged("a part of the list of stores is unreadable")) }
+    report.check_complete("the list of stores", is_complete)
 }
 
 /// Copies a file to the administrator's bucket. It may be any user's, so no grant of the source may open it (P9).

@@ -102,6 +102,11 @@ impl Report {
         self.console.object(&origin.annotate(json!({"path": path, "outcome": outcome, "size": size})))
     }
 
+    /// Records a loss unless all rows of `list`, such as "the trash", were readable.
+    pub(super) fn check_complete(&self, list: &str, is_complete: bool) -> Result<(), Failure> {
+        if is_complete { Ok(()) } else { self.record_loss("/", damaged(format!("a part of {list} is unreadable"))) }
+    }
+
     /// Lists `subject` as not salvaged. Returns the failure instead if it would affect all remaining files too.
     pub(super) fn record_loss(&self, subject: &str, failure: Failure) -> Result<(), Failure> {
         self.record_lost_entry(subject, Origin::Tree, failure)

@@ -50,9 +50,7 @@ pub(super) fn files(
     let query = "SELECT snapshot_id, s.name, b.name, directory_id FROM snapshots s JOIN buckets b USING (bucket_id)
                  WHERE s.name IS NOT NULL ORDER BY snapshot_id";
     let (snapshots, is_complete) = tree.names.optional_rows::<Snapshot>("snapshots", query, ());
-    if !is_complete {
-        tree.report.record_loss("/", damaged("a part of the list of snapshots is unreadable"))?;
-    }
+    tree.report.check_complete("the list of snapshots", is_complete)?;
     let mut walk = Walk { tree, directories: BTreeMap::new(), versions: known, found: Vec::new() };
     for Snapshot { id, name, bucket, top } in snapshots.into_iter().rev() {
         if !walk.directories.contains_key(&top) {

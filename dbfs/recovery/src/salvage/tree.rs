@@ -131,9 +131,7 @@ impl<'a> Tree<'a> {
         let query = "SELECT trash_id, path, target FROM trash WHERE path != '' AND due_millis > ?1 ORDER BY trash_id";
         let (rows, is_complete) =
             self.names.readable_rows::<(u64, String, u64)>(query, [sql(self.names.state.position.cluster_time)]);
-        if !is_complete {
-            self.report.record_loss("/", damaged("a part of the trash is unreadable"))?;
-        }
+        self.report.check_complete("the trash", is_complete)?;
         let mut items = Vec::new();
         for (id, text, target) in rows {
             let query = "SELECT size_bytes FROM trash t JOIN versions ON version_id = target WHERE t.trash_id = ?1 AND kind = 1";
@@ -168,9 +166,7 @@ impl<'a> Tree<'a> {
     pub(super) fn history(&self) -> Result<Vec<Item>, Failure> {
         let query = "SELECT version_id, name, key FROM history JOIN buckets USING (bucket_id) WHERE NOT marker ORDER BY version_id";
         let (rows, is_complete) = self.names.optional_rows::<(VersionId, String, String)>("history", query, ());
-        if !is_complete {
-            self.report.record_loss("/", damaged("a part of the history is unreadable"))?;
-        }
+        self.report.check_complete("the history", is_complete)?;
         let mut items = Vec::new();
         for (version, bucket, key) in rows {
             let (origin, id) = (Origin::History(version), version.get());
