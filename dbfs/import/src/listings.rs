@@ -35,13 +35,8 @@ impl Listings {
     }
 
     fn open(session: &Arc<Session>, source: SourceListing, only_key: Option<String>) -> Self {
-        let first_page = ListObjectsRequest {
-            bucket: session.mapping.bucket.clone(),
-            prefix: only_key.clone().unwrap_or_else(|| session.mapping.prefix.clone()),
-            limit: PAGE_ITEMS_MAX,
-            versions: true,
-            ..ListObjectsRequest::default()
-        };
+        let prefix = only_key.as_ref().unwrap_or(&session.mapping.prefix);
+        let first_page = session.mapping.list_request(prefix, PAGE_ITEMS_MAX);
         Self {
             session: Arc::clone(session),
             source: source.fuse(),

@@ -7,6 +7,7 @@ use cli::Remote;
 use cli::output::failure::Failure;
 use client::snapshots::check_writable;
 use proto::objects::key_of_path;
+use proto::objects::v1::ListObjectsRequest;
 
 const FINGERPRINT_BYTES: usize = 12;
 
@@ -53,6 +54,12 @@ impl Mapping {
     pub(super) fn map_prefix(&self, prefix: &str) -> Option<String> {
         let rest = prefix.strip_prefix(&self.source_prefix).or(self.source_prefix.starts_with(prefix).then_some(""))?;
         Some(format!("{}{rest}", self.prefix))
+    }
+
+    /// The request for the first `limit` versions in DBFS whose keys start with `prefix`.
+    pub(super) fn list_request(&self, prefix: &str, limit: u32) -> ListObjectsRequest {
+        let bucket = self.bucket.clone();
+        ListObjectsRequest { bucket, prefix: prefix.to_owned(), limit, versions: true, ..Default::default() }
     }
 
     pub(super) fn source_key(&self, key: &str) -> String {

@@ -45,7 +45,7 @@ impl Plan {
     /// Changes nothing.
     pub(super) async fn read(source: &Source, client: &Client, mapping: &Mapping) -> Result<Self, Failure> {
         let wanted = Box::pin(read_source(source, mapping)).await.map_err(source_failure)?;
-        let existing = Box::pin(read_destination(client, &mapping.bucket)).await?;
+        let existing = Box::pin(read_destination(client, mapping)).await?;
         let creates_bucket = existing.is_none();
         let mut destination = existing.unwrap_or_default();
         let mut merge = Merge::of(&wanted, &destination, mapping);
@@ -136,7 +136,8 @@ async fn read_source(source: &Source, mapping: &Mapping) -> Result<Wanted, sourc
 }
 
 /// `None` if the bucket does not exist and can be created.
-async fn read_destination(client: &Client, bucket: &str) -> Result<Option<Destination>, Failure> {
+async fn read_destination(client: &Client, mapping: &Mapping) -> Result<Option<Destination>, Failure> {
+    let bucket = mapping.bucket.as_str();
     if client.buckets().find(bucket).await?.is_none() {
         match client.buckets().check_config(bucket, &BucketConfig::default(), ConfigureMode::Create).await {
             Ok(()) => return Ok(None),
@@ -147,7 +148,7 @@ async fn read_destination(client: &Client, bucket: &str) -> Result<Option<Destin
     }
     let request = wire::GetBucketSettingsRequest { bucket: bucket.to_owned(), with_rules: true, ..Default::default() };
     let reply = client.objects().bucket_settings(request).await?;
-    let first = client.objects().list(list_request(bucket, "", 1)).await?;
+    let first = client.objects().list(mapping.list_request("", 1)).await?;
     Ok(Some(Destination {
         settings: reply.settings.unwrap_or_default(),
         rules: reply.rules.unwrap_or_default(),
@@ -166,7 +167,7 @@ async fn find_other_key(source: &Source, client: &Client, mapping: &Mapping) -> 
         let expected = fingerprint(source.url(), &mapping.source_key(&object.key));
         !object.delete_marker && !is_directory && origin.is_none_or(|origin| origin.source != expected)
     };
-    let mut request = list_request(&mapping.bucket, &mapping.prefix, PAGE_ITEMS_MAX);
+    let mut request = mapping.list_request(&mapping.prefix, PAGE_ITEMS_MAX);
     loop {
         let page = client.objects().list(request.clone()).await?;
         let other = page.objects.into_iter().find(is_other);
@@ -175,15 +176,5 @@ async fn find_other_key(source: &Source, client: &Client, mapping: &Mapping) -> 
         }
         request.after_key = page.next_key;
         request.after_version = page.next_version;
-    }
-}
-
-fn list_request(bucket: &str, prefix: &str, limit: u32) -> wire::ListObjectsRequest {
-    wire::ListObjectsRequest {
-        bucket: bucket.to_owned(),
-        prefix: prefix.to_owned(),
-        limit,
-        versions: true,
-        ..Default::default()
     }
 }
