@@ -16,7 +16,6 @@ const MOUNT_WAIT: Duration = Duration::from_secs(90);
 const FLUSH_WAIT: Duration = Duration::from_secs(20);
 const UNMOUNT_WAIT: Duration = Duration::from_secs(60);
 
-/// The outcome of [`MounterClient::flush`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Flush {
     /// The changes are stored or in the recovery directory, or their process is dead.

@@ -109,7 +109,6 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     })
 }
 
-/// Adds all available diagnostics to the archive.
 async fn add_diagnostics(
     context: &Context,
     mut archive: Archive,

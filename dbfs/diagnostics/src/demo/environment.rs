@@ -76,7 +76,6 @@ impl DemoEnvironment {
         self.directory.path()
     }
 
-    /// The path of a scratch file in the temporary directory.
     pub(super) fn scratch_path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }

@@ -159,7 +159,6 @@ fn set(document: &mut Value, pointer: &str, key: &str, value: Value) {
     }
 }
 
-/// Calls `change` for every object in `value`.
 fn each_object(value: &mut Value, change: &mut impl FnMut(&mut serde_json::Map<String, Value>)) {
     match value {
         Value::Object(object) => {

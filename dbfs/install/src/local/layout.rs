@@ -267,7 +267,6 @@ impl Plan {
         plan
     }
 
-    /// The S3 endpoints of the gateways.
     pub(super) fn s3_urls(&self) -> Vec<&str> {
         self.gateways().iter().map(|gateway| gateway.s3.as_str()).filter(|url| !url.is_empty()).collect()
     }
@@ -375,7 +374,6 @@ impl InstallationDir {
         self.0.join(name).join("identity")
     }
 
-    /// The data directory of the process `name`.
     pub(crate) fn data(&self, name: &str) -> PathBuf {
         self.0.join(name).join("data")
     }

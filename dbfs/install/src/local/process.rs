@@ -60,7 +60,6 @@ impl RunningProcesses {
         running
     }
 
-    /// Persists the list at `path`.
     pub(crate) fn save(&self, path: &Path) -> Result<(), Failure> {
         let fail = |error: std::io::Error| Failure::local("cannot write", path, &error);
         let text = serde_json::to_vec_pretty(self).map_err(|error| fail(error.into()))?;

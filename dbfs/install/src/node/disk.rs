@@ -80,7 +80,6 @@ struct Target {
     dry_run: bool,
 }
 
-/// A change of one disk of the node on this machine.
 struct DiskChange<'a> {
     context: &'a Context,
     target: &'a Target,

@@ -9,7 +9,6 @@ use common::disk::parent;
 use common::encryption::{Cipher, MasterKeys, key_file};
 use install::local::layout::InstallationDir;
 
-/// The cipher of each encrypted directory.
 #[derive(Default)]
 pub(super) struct Ciphers(BTreeMap<PathBuf, Cipher>);
 

@@ -16,7 +16,6 @@ use super::names::Names;
 /// Marks are stored, so this key must not change.
 const KEY: &str = ".dbfs-salvage";
 
-/// The mark of one source.
 pub(super) struct Mark(Origin);
 
 impl Mark {
