@@ -14,9 +14,7 @@ use common::time::ClusterTime;
 use common::units::ByteCount;
 use consensus::GroupStatus;
 use futures::future::OptionFuture;
-use prometheus::IntGauge;
 use proto::bulk::grant::{DataPlaneKey, DataPlaneKeys};
-use proto::bulk::pool::Pool;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1::{FileSystemSpace, Load};
 use proto::nodes::v1 as wire;
@@ -30,6 +28,7 @@ use super::scrub::ScrubProgress;
 use crate::cache::ReadCache;
 use crate::cluster::Cluster;
 use crate::cluster::api::heartbeat::{BROKEN_LINKS_MAX, REPORTS_PER_REQUEST_MAX};
+use crate::data_plane::server::DataPlane;
 use crate::disk_totals;
 use crate::id_list;
 use crate::node::{HeartbeatUpdate, Unresponsive};
@@ -51,8 +50,8 @@ pub(crate) struct HeartbeatSender {
     pub(crate) kv: Option<Arc<kv::Node>>,
     /// If `None`, heartbeats do not report on the read cache.
     pub(crate) cache: Option<Arc<ReadCache>>,
-    /// The connections to other nodes. If `None`, heartbeats do not report on data links.
-    pub(crate) peers: Option<Pool>,
+    /// If `None`, heartbeats do not report on transfers, hot chunks and data links.
+    pub(crate) plane: Option<DataPlane>,
     pub(crate) orders: OrderExecutor,
     /// Notified when the leader has copy jobs to hand out.
     pub(crate) copies_wait: Arc<Notify>,
@@ -60,14 +59,6 @@ pub(crate) struct HeartbeatSender {
     pub(crate) inventory_wanted: Arc<Notify>,
     pub(crate) load: LoadView,
     pub(crate) scrubbed: ScrubProgress,
-    /// Memory reserved for chunks that are being received.
-    pub(crate) in_flight_bytes: IntGauge,
-    /// Counts the bytes of chunks that have arrived.
-    pub(crate) received_bytes: Box<dyn Fn() -> u64 + Send + Sync>,
-    /// Counts the puts and gets that wait for admission.
-    pub(crate) transfers_queued: Box<dyn Fn() -> u64 + Send + Sync>,
-    /// Returns the hot chunks, given the number of chunks on this node.
-    pub(crate) hot_chunks: Box<dyn Fn(u64) -> Vec<AttemptId> + Send + Sync>,
     /// Replicas that disk recovery found missing at startup.
     pub(crate) lost: Vec<ReplicaId>,
 }
@@ -244,22 +235,24 @@ fn request(beat: &HeartbeatSender, unreported: &PendingReports) -> wire::Heartbe
     let disks: Vec<wire::DiskReport> = used.chain(offline).collect();
     let space = disk_totals::sum(disks.iter().map(disk_totals::from_report));
     let suspect = unreported.suspect.iter().take(REPORTS_PER_REQUEST_MAX);
-    let hot = (beat.hot_chunks)(usage.iter().map(|disk| disk.records).sum());
+    let plane = beat.plane.as_ref();
+    let counters = plane.map(DataPlane::counters);
+    let hot = plane.map(|plane| plane.hot_chunks(usage.iter().map(|disk| disk.records).sum())).unwrap_or_default();
     wire::HeartbeatRequest {
         broken_links: broken_links(beat),
         hot_attempts: id_list::encode(hot.into_iter().map(AttemptId::to_bytes)),
         cluster_id: beat.cluster.cluster_id().bytes().to_vec().into(),
         node_id: beat.cluster.node_id().get(),
         incarnation: beat.cluster.incarnation.to_vec().into(),
-        received_bytes: Some((beat.received_bytes)()),
+        received_bytes: Some(counters.map_or(0, |it| it.received_bytes.get() + it.copied_bytes.get())),
         load: Some(Load {
             cpu_permille: beat.load.cpu_permille(),
             memory_permille: beat.load.memory_permille(),
             capacity_bytes: space.capacity_bytes,
             used_bytes: disks.iter().map(|disk| disk.used_bytes).fold(0, u64::saturating_add),
             free_bytes: space.free_bytes,
-            in_flight_bytes: u64::try_from(beat.in_flight_bytes.get()).unwrap_or(0),
-            requests_queued: beat.cluster.lookups.queued() + (beat.transfers_queued)(),
+            in_flight_bytes: counters.map_or(0, |it| u64::try_from(it.in_flight_bytes.get()).unwrap_or(0)),
+            requests_queued: beat.cluster.lookups.queued() + plane.map_or(0, DataPlane::queued),
             cache_bytes: beat.cache.as_ref().map_or(0, |cache| cache.bytes()),
             cache_bytes_max: beat.cache.as_ref().map_or(0, |cache| cache.bytes_max()),
             reserved_bytes: usage.iter().map(|disk| disk.in_flight.get()).sum(),
@@ -280,7 +273,7 @@ fn request(beat: &HeartbeatSender, unreported: &PendingReports) -> wire::Heartbe
 
 fn broken_links(beat: &HeartbeatSender) -> Vec<wire::BrokenLink> {
     let now = beat.cluster.clock.now();
-    let outages = beat.peers.iter().flat_map(Pool::outages);
+    let outages = beat.plane.iter().flat_map(|plane| plane.peers().outages());
     let links = outages.map(|(node, outage)| wire::BrokenLink {
         node_id: node.get(),
         age_millis: millis(now.since(outage.since)),

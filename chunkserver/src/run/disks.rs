@@ -63,7 +63,6 @@ impl Node {
     ) -> Result<Option<Store>, Error> {
         let counters = DataPlaneCounters::create(&[])?;
         counters.register(&self.seams.metrics)?;
-        let in_flight_bytes = counters.in_flight_bytes.clone();
         let Some((store, recovered)) = self.open_store().await? else {
             return Ok(None);
         };
@@ -105,14 +104,11 @@ impl Node {
             scrubbed: progress.clone(),
         };
         shown.register(&seams.metrics)?;
-        let (counted, read) = (plane.clone(), plane.clone());
-        let receiver = plane.clone();
-        let received_bytes = move || receiver.counters().received_bytes.get() + receiver.counters().copied_bytes.get();
         let beat = heartbeat::HeartbeatSender {
             cluster: Arc::clone(&cluster),
             link: Arc::clone(&link),
             kv: Some(kv),
-            peers: Some(plane.peers().clone()),
+            plane: Some(plane.clone()),
             cache: Some(Arc::clone(&overlay.cache)),
             copies_wait: waiting,
             inventory_wanted: Arc::clone(&wanted),
@@ -120,10 +116,6 @@ impl Node {
             orders: leader_orders::OrderExecutor::new(store.clone(), Some(plane.clone())),
             load: view,
             scrubbed: progress.clone(),
-            in_flight_bytes,
-            received_bytes: Box::new(received_bytes),
-            transfers_queued: Box::new(move || counted.queued()),
-            hot_chunks: Box::new(move |records| read.hot_chunks(records)),
             lost: recovered.iter().flat_map(|report| report.lost.iter().copied()).collect(),
         };
         process.run("the heartbeat", heartbeat::run(beat));
