@@ -12,12 +12,10 @@
 //! cannot block the reads of stored chunks.
 
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use bytes::Bytes;
 use common::disk::buffer::{AlignedBuf, BufferPool, BufferSize};
 use common::ids::UserId;
-use common::time::Clock;
 use common::units::ByteCount;
 use prometheus::IntGauge;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -65,17 +63,10 @@ impl MemoryBudget {
         self.room.exceeds_share(&principal, pages(count, size))
     }
 
-    /// Reserves `count` buffers of `size` for `principal`. Returns `None` if they are not available within `wait_max`.
-    pub(super) async fn admit(
-        &self,
-        principal: UserId,
-        count: u32,
-        size: BufferSize,
-        clock: &Clock,
-        wait_max: Duration,
-    ) -> Option<BufferReservation> {
+    /// Reserves `count` buffers of `size` for `principal`. Returns `None` if they are not available in time.
+    pub(super) async fn admit(&self, principal: UserId, count: u32, size: BufferSize) -> Option<BufferReservation> {
         let pages = pages(count, size);
-        let room = self.writers.take(&self.room, principal, pages, clock, wait_max).await?;
+        let room = self.writers.take(&self.room, principal, pages).await?;
         let bytes = i64::try_from(pages).unwrap_or(i64::MAX).saturating_mul(PAGE_BYTES as i64);
         self.in_flight.add(bytes);
         Some(BufferReservation(Arc::new(MemoryReservation {
@@ -117,20 +108,13 @@ impl ReadBudget {
         }
     }
 
-    /// Takes one of the slots for gets that wait for `remote`.
-    pub(super) async fn admit_miss(
-        &self,
-        remote: Remote,
-        principal: UserId,
-        clock: &Clock,
-        wait_max: Duration,
-    ) -> Option<CapacityGuard<UserId>> {
-        let slots = match remote {
+    /// The slots for gets that wait for `remote`.
+    pub(super) fn miss_slots(&self, remote: Remote) -> &FairQueue<UserId> {
+        match remote {
             Remote::Cluster => &self.cluster_misses,
             Remote::Tier => &self.tier_misses,
             Remote::Fragments => &self.decodings,
-        };
-        clock.timeout(wait_max, slots.take(principal, 1)).await?
+        }
     }
 
     /// The number of gets waiting for a slot, and its limit.
@@ -138,28 +122,17 @@ impl ReadBudget {
         self.turns.usage()
     }
 
-    /// Admits one get of `principal`. Returns `None` if it gets no slot within `wait_max`.
-    pub(super) async fn admit(
-        &self,
-        principal: UserId,
-        clock: &Clock,
-        wait_max: Duration,
-    ) -> Option<CapacityGuard<UserId>> {
-        self.readers.take(&self.turns, principal, 1, clock, wait_max).await
+    /// Admits one get of `principal`. Returns `None` if it gets no slot in time.
+    pub(super) async fn admit(&self, principal: UserId) -> Option<CapacityGuard<UserId>> {
+        self.readers.take(&self.turns, principal, 1).await
     }
 
     /// Reserves memory for the next `bytes` of a get. Waits and fails like [`ReadBudget::admit`].
-    pub(super) async fn reserve(
-        &self,
-        principal: UserId,
-        bytes: u64,
-        clock: &Clock,
-        wait_max: Duration,
-    ) -> Option<CapacityGuard<UserId>> {
+    pub(super) async fn reserve(&self, principal: UserId, bytes: u64) -> Option<CapacityGuard<UserId>> {
         // The store extends the read to a page boundary at both ends.
         let buffer = usize::try_from(bytes).ok().and_then(|bytes| BufferSize::fitting(bytes + 2 * PAGE_BYTES));
         let pages = pages(1, buffer.unwrap_or(BufferSize::Bulk));
-        self.readers.take(&self.room, principal, pages, clock, wait_max).await
+        self.readers.take(&self.room, principal, pages).await
     }
 }
 
@@ -240,6 +213,10 @@ impl AsRef<[u8]> for ReservedBuffer {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use common::time::Clock;
+
     use super::*;
 
     #[tokio::test]
@@ -247,14 +224,11 @@ mod tests {
         let gauge = IntGauge::new("in_flight", "test").unwrap();
         let bulk = BufferSize::Bulk.bytes() as i64;
         let all = ByteCount::new(2 * bulk as u64);
-        let writers = AwaitedPeers::new(prometheus::IntCounter::new("ended", "test").unwrap());
-        let lane = MemoryBudget::new(all, 100, gauge.clone(), writers);
         // Uses the real clock. With a manual clock, even a zero timeout expires only when the test advances the time.
-        let clock = Clock::real();
-        let admit = |count| {
-            let (lane, clock) = (&lane, &clock);
-            async move { lane.admit(UserId::new(1), count, BufferSize::Bulk, clock, Duration::ZERO).await }
-        };
+        let writers =
+            AwaitedPeers::new(Clock::real(), Duration::ZERO, prometheus::IntCounter::new("ended", "test").unwrap());
+        let lane = MemoryBudget::new(all, 100, gauge.clone(), writers);
+        let admit = |count| lane.admit(UserId::new(1), count, BufferSize::Bulk);
         let window = admit(2).await.unwrap();
         assert_eq!(gauge.get(), 2 * bulk);
         assert!(admit(1).await.is_none(), "all memory is reserved, although none is used");

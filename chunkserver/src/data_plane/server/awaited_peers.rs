@@ -22,11 +22,15 @@ const DELAY_MAX: Duration = Duration::from_secs(4);
 /// How long a request waits before it evicts a slow peer, and between evictions.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// The peers that this node is waiting for. Each memory budget has its own list. Clones share the list.
-#[derive(Clone)]
+/// Guards the last assigned wait id, and the peers keyed by wait id.
+type Waits = Arc<Mutex<(u64, BTreeMap<u64, AwaitedPeer>)>>;
+
+/// The peers that this node is waiting for. Each memory budget has its own list.
 pub(crate) struct AwaitedPeers {
-    /// Guards the last assigned wait id, and the peers keyed by wait id.
-    peers: Arc<Mutex<(u64, BTreeMap<u64, AwaitedPeer>)>>,
+    peers: Waits,
+    clock: Clock,
+    /// How long a request waits for its turn.
+    wait_max: Duration,
     /// Counts evicted peers.
     ended: IntCounter,
 }
@@ -41,15 +45,15 @@ struct AwaitedPeer {
 
 /// A wait for one peer. Dropping this value ends the wait.
 pub(crate) struct PeerWait {
-    peers: AwaitedPeers,
+    peers: Waits,
     number: u64,
     since: Instant,
     delay: Duration,
 }
 
 impl AwaitedPeers {
-    pub(super) fn new(ended: IntCounter) -> Self {
-        Self { peers: Arc::default(), ended }
+    pub(super) fn new(clock: Clock, wait_max: Duration, ended: IntCounter) -> Self {
+        Self { peers: Arc::default(), clock, wait_max, ended }
     }
 
     /// Starts a wait at time `since` for a peer that transfers data for `user`. The peer is already `delay` behind the
@@ -59,7 +63,7 @@ impl AwaitedPeers {
         peers.0 += 1;
         let number = peers.0;
         peers.1.insert(number, AwaitedPeer { user, since, delay, connection: connection.clone() });
-        PeerWait { peers: self.clone(), number, since, delay }
+        PeerWait { peers: Arc::clone(&self.peers), number, since, delay }
     }
 
     /// Takes `units` from `queue` for `user`. Waits for at most `wait_max`, and evicts slow peers meanwhile.
@@ -68,14 +72,12 @@ impl AwaitedPeers {
         queue: &FairQueue<UserId>,
         user: UserId,
         units: u64,
-        clock: &Clock,
-        wait_max: Duration,
     ) -> Option<CapacityGuard<UserId>> {
         let pressing = async {
             loop {
-                clock.sleep(PATIENCE).await;
+                self.clock.sleep(PATIENCE).await;
                 let of = queue.exceeds_share(&user, 0).then_some(user);
-                self.evict_slowest(of, clock.now());
+                self.evict_slowest(of, self.clock.now());
             }
         };
         let taking = async {
@@ -85,7 +87,7 @@ impl AwaitedPeers {
                 () = pressing => None,
             }
         };
-        clock.timeout(wait_max, taking).await.flatten()
+        self.clock.timeout(self.wait_max, taking).await.flatten()
     }
 
     /// Disconnects the slowest peer, if any is too slow. Considers only the peers of the user `of` if it is given, and
@@ -123,7 +125,7 @@ impl PeerWait {
 
 impl Drop for PeerWait {
     fn drop(&mut self) {
-        self.peers.peers.lock().1.remove(&self.number);
+        self.peers.lock().1.remove(&self.number);
     }
 }
 
@@ -140,7 +142,7 @@ mod tests {
 
     #[test]
     fn slowest_peer_of_the_heaviest_user_is_evicted() {
-        let peers = AwaitedPeers::new(IntCounter::new("ended", "test").unwrap());
+        let peers = AwaitedPeers::new(Clock::real(), Duration::ZERO, IntCounter::new("ended", "test").unwrap());
         let ends: Vec<Shutdown> = (0..4).map(|_| Shutdown::new()).collect();
         let wait = |user, since, end: &Shutdown| peers.begin_wait(user, at(since), Duration::ZERO, end);
         let _waits =
@@ -162,7 +164,7 @@ mod tests {
 
     #[test]
     fn a_peer_that_trickles_falls_behind_and_a_fast_one_does_not() {
-        let peers = AwaitedPeers::new(IntCounter::new("ended", "test").unwrap());
+        let peers = AwaitedPeers::new(Clock::real(), Duration::ZERO, IntCounter::new("ended", "test").unwrap());
         let after = |bytes: usize| {
             let mut delay = Duration::ZERO;
             for second in 0..10 {

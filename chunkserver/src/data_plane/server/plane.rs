@@ -1,7 +1,6 @@
 //! The shared state of the data plane, and the admission of its requests.
 
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use common::disk::buffer::BufferSize;
 use common::error::Kind;
@@ -81,16 +80,9 @@ pub struct Parts {
 pub struct DataPlane(Arc<Inner>);
 
 struct Inner {
-    store: Store,
-    context: NodeContext,
-    is_node: NodeCheck,
-    names: NamesView,
+    parts: Parts,
     role: Role,
     peers: Pool,
-    clock: Clock,
-    random: Random,
-    settings: DataPlaneSettings,
-    counters: DataPlaneCounters,
     from_clients: MemoryBudget,
     from_nodes: MemoryBudget,
     gets: ReadBudget,
@@ -107,15 +99,15 @@ struct Inner {
 impl DataPlane {
     /// Builds the data plane; it serves nothing yet. Fails if the cluster's name is not valid in a certificate.
     pub fn new(parts: Parts) -> Result<Self, tls::Error> {
-        let Parts { store, context, is_node, names, cluster, network, client_tls, clock, random, settings, counters } =
-            parts;
+        let Parts { store, context, cluster, network, client_tls, clock, settings, counters, .. } = &parts;
+        let deadlines = Deadlines {
+            connect: settings.handshake_timeout.get(),
+            frame: settings.progress_timeout.get(),
+            ..Deadlines::default()
+        };
+        let me = Some(context.node_id());
         let dialer =
-            Dialer::new(network, client_tls, &cluster, context.cluster_id(), Some(context.node_id()), clock.clone())?
-                .with_deadlines(Deadlines {
-                    connect: settings.handshake_timeout.get(),
-                    frame: settings.progress_timeout.get(),
-                    ..Deadlines::default()
-                });
+            Dialer::new(network.clone(), client_tls.clone(), cluster, context.cluster_id(), me, clock.clone())?;
         let limits = Limits {
             connections_max: limit_by_descriptors(settings.delegate_connections_max as usize, DESCRIPTORS_EACH),
             idle_for_max: settings.idle_timeout.get() / 2,
@@ -124,21 +116,15 @@ impl DataPlane {
         };
         let half = ByteCount::new(settings.write_in_flight_bytes_max.get() / 2);
         let share = settings.principal_share_percent;
-        let for_puts = || {
-            let writers = AwaitedPeers::new(counters.slow_peers_ended.clone());
-            MemoryBudget::new(half, share, counters.in_flight_bytes.clone(), writers)
-        };
+        let awaited =
+            || AwaitedPeers::new(clock.clone(), settings.admission_wait_max.get(), counters.slow_peers_ended.clone());
+        let for_puts = || MemoryBudget::new(half, share, counters.in_flight_bytes.clone(), awaited());
         Ok(Self(Arc::new(Inner {
-            peers: Pool::new(dialer, limits),
-            role: Role::Chunkserver(cluster),
+            peers: Pool::new(dialer.with_deadlines(deadlines), limits),
+            role: Role::Chunkserver(cluster.clone()),
             from_clients: for_puts(),
             from_nodes: for_puts(),
-            gets: ReadBudget::new(
-                settings.gets_in_flight_max,
-                store.read_buffer_bytes_max(),
-                share,
-                AwaitedPeers::new(counters.slow_peers_ended.clone()),
-            ),
+            gets: ReadBudget::new(settings.gets_in_flight_max, store.read_buffer_bytes_max(), share, awaited()),
             outside_pipelines: Semaphore::new(OUTSIDE_PIPELINES_MAX),
             copy_pace: CopyPace::default(),
             heat: ReadHeat::new(settings.hot_bytes_per_second_min, clock.now()),
@@ -147,20 +133,13 @@ impl DataPlane {
             decoder: OnceLock::new(),
             checksum_fetcher: OnceLock::new(),
             slots: ConnectionCounts::default(),
-            store,
-            context,
-            is_node,
-            names,
-            clock,
-            random,
-            settings,
-            counters,
+            parts,
         })))
     }
 
     /// The counters, for the heartbeat and for `/metrics`.
     pub fn counters(&self) -> &DataPlaneCounters {
-        &self.0.counters
+        &self.0.parts.counters
     }
 
     /// Connection counts by kind, including connections that are still in their handshake.
@@ -182,19 +161,19 @@ impl DataPlane {
     }
 
     pub(crate) fn me(&self) -> NodeId {
-        self.0.context.node_id()
+        self.context().node_id()
     }
 
     pub(crate) fn store(&self) -> &Store {
-        &self.0.store
+        &self.0.parts.store
     }
 
     pub(crate) fn context(&self) -> &NodeContext {
-        &self.0.context
+        &self.0.parts.context
     }
 
     pub(crate) fn names(&self) -> &NamesView {
-        &self.0.names
+        &self.0.parts.names
     }
 
     pub(crate) fn peers(&self) -> &Pool {
@@ -246,33 +225,33 @@ impl DataPlane {
     /// Returns the hot chunks for the next heartbeat, and evicts cold chunks from the in-memory cache. `records` is the
     /// number of chunks on the node.
     pub(crate) fn hot_chunks(&self, records: u64) -> Vec<AttemptId> {
-        let hot = self.0.heat.poll_hot_chunks(records, self.0.clock.now());
+        let hot = self.0.heat.poll_hot_chunks(records, self.clock().now());
         self.0.hot_cache.retain(|attempt| self.0.heat.is_hot(attempt));
         hot
     }
 
     pub(crate) fn clock(&self) -> &Clock {
-        &self.0.clock
+        &self.0.parts.clock
     }
 
     /// Creates a child of the caller's trace context for this node's part of the request.
     pub(crate) fn child_trace(&self, caller: Option<TraceParent>) -> Option<TraceParent> {
-        caller.map(|caller| caller.child(&self.0.random))
+        caller.map(|caller| caller.child(&self.0.parts.random))
     }
 
     pub(crate) fn settings(&self) -> &DataPlaneSettings {
-        &self.0.settings
+        &self.0.parts.settings
     }
 
     /// Whether the process at `from`, which claims to be `node` and presented `certificates`, is that node.
     pub(super) fn is_node(&self, node: NodeId, certificates: Option<&[CertificateDer<'_>]>, from: &str) -> bool {
         let key = certificates.and_then(<[_]>::first).and_then(tls::key_of);
-        tls::peer_has_role(certificates, &self.0.role) && (self.0.is_node)(node, key, from)
+        tls::peer_has_role(certificates, &self.0.role) && (self.0.parts.is_node)(node, key, from)
     }
 
     /// Verifies a grant that a caller presents.
     pub(crate) fn open_grant(&self, sealed: &[u8]) -> Result<Grant, Failure> {
-        let context = &self.0.context;
+        let context = self.context();
         let opened = Grant::open(sealed, &context.keys(), self.me(), context.now());
         let grant = opened.map_err(|error| failure::from_grant_error(self.me(), error))?;
         self.check_grant(&grant).map(|()| grant)
@@ -283,12 +262,12 @@ impl DataPlane {
         // Copies between nodes must work even while no supernode is reachable.
         let has_ended = match grant.operation {
             Operation::Copy { .. } => Some(false),
-            _ => self.0.names.has_ended(&grant.principal),
+            _ => self.names().has_ended(&grant.principal),
         };
         // Only a read grant reveals content to a client.
-        let is_outdated = grant.operation == Operation::Read && !self.0.context.has_time_of(grant.epoch);
+        let is_outdated = grant.operation == Operation::Read && !self.context().has_time_of(grant.epoch);
         let error = match has_ended {
-            _ if is_outdated || self.0.context.now() >= grant.expires => grant::Error::Expired,
+            _ if is_outdated || self.context().now() >= grant.expires => grant::Error::Expired,
             Some(false) => return Ok(()),
             Some(true) => grant::Error::Revoked,
             None => grant::Error::UnknownKey,
@@ -298,12 +277,12 @@ impl DataPlane {
 
     /// Whether this node knows that the login `principal` has ended.
     pub(super) fn has_login_ended(&self, principal: &Principal) -> bool {
-        self.0.names.has_ended(principal) == Some(true)
+        self.names().has_ended(principal) == Some(true)
     }
 
     /// Returns the address of the data plane of `node`.
     pub(crate) fn target(&self, node: NodeId) -> Result<Target, Failure> {
-        let address = self.0.context.peer_address(node).ok_or_else(|| {
+        let address = self.context().peer_address(node).ok_or_else(|| {
             let message = format!("the address of node {node} is not known at node {} yet", self.me());
             Failure::new(node, Kind::Retry, ErrorCode::DelegateUnknown, message)
         })?;
@@ -328,32 +307,34 @@ impl DataPlane {
         length_hint: Option<u64>,
         motion: &RequestProgress,
     ) -> Result<BufferReservation, Failure> {
-        let budget = if from_node { &self.0.from_nodes } else { &self.0.from_clients };
+        let budget = self.put_budget(from_node);
         let small = small_buffer(length_hint);
         let (count, size) = self.put_buffers(small);
-        let refused = || self.busy(ErrorCode::WritesBusy, "this node has no memory free for more writes");
         if from_node && small.is_some() && budget.exceeds_share(principal, count, size) {
-            return Err(refused());
+            return Err(self.writes_busy());
         }
-        let wait_max = self.0.settings.admission_wait_max.get();
         let _queued = motion.mark_queued();
-        let window = budget.admit(principal, count, size, &self.0.clock, wait_max).await;
-        window.ok_or_else(refused)
+        budget.admit(principal, count, size).await.ok_or_else(|| self.writes_busy())
     }
 
     /// Reserves memory for a copy from another node. Waits for its turn.
     pub(crate) async fn admit_copy(&self, length: u64) -> Result<BufferReservation, Failure> {
         let (count, size) = self.put_buffers(small_buffer(Some(length)));
-        let wait_max = self.0.settings.admission_wait_max.get();
-        let nobody = Principal::NOBODY.user;
-        let window = self.0.from_nodes.admit(nobody, count, size, &self.0.clock, wait_max).await;
-        window.ok_or_else(|| self.busy(ErrorCode::WritesBusy, "this node has no memory free for more writes"))
+        self.0.from_nodes.admit(Principal::NOBODY.user, count, size).await.ok_or_else(|| self.writes_busy())
+    }
+
+    fn put_budget(&self, from_node: bool) -> &MemoryBudget {
+        if from_node { &self.0.from_nodes } else { &self.0.from_clients }
+    }
+
+    fn writes_busy(&self) -> Failure {
+        self.busy(ErrorCode::WritesBusy, "this node has no memory free for more writes")
     }
 
     /// Returns the number and size of a put's buffers: one buffer of size `small` if that is given, otherwise several
     /// large buffers.
     fn put_buffers(&self, small: Option<BufferSize>) -> (u32, BufferSize) {
-        small.map_or((self.0.settings.put_buffers_max, BufferSize::Bulk), |size| (1, size))
+        small.map_or((self.settings().put_buffers_max, BufferSize::Bulk), |size| (1, size))
     }
 
     /// Waits until a small put may use a dedicated connection to a delegate.
@@ -367,7 +348,7 @@ impl DataPlane {
         principal: UserId,
         motion: &RequestProgress,
     ) -> Result<CapacityGuard<UserId>, Failure> {
-        self.wait_to_read(motion, |wait_max| self.0.gets.admit(principal, &self.0.clock, wait_max)).await
+        self.wait_to_read(motion, self.0.gets.admit(principal)).await
     }
 
     /// Admits a get that waits for `remote`. The get must then also pass [`Self::admit_get`].
@@ -377,7 +358,9 @@ impl DataPlane {
         principal: UserId,
         motion: &RequestProgress,
     ) -> Result<CapacityGuard<UserId>, Failure> {
-        self.wait_to_read(motion, |wait_max| self.0.gets.admit_miss(remote, principal, &self.0.clock, wait_max)).await
+        let wait_max = self.settings().admission_wait_max.get();
+        let taking = async { self.clock().timeout(wait_max, self.0.gets.miss_slots(remote).take(principal, 1)).await? };
+        self.wait_to_read(motion, taking).await
     }
 
     /// Reserves memory for the next `bytes` of a get. Waits for the principal's turn.
@@ -387,24 +370,22 @@ impl DataPlane {
         bytes: u64,
         motion: &RequestProgress,
     ) -> Result<CapacityGuard<UserId>, Failure> {
-        self.wait_to_read(motion, |wait_max| self.0.gets.reserve(principal, bytes, &self.0.clock, wait_max)).await
+        self.wait_to_read(motion, self.0.gets.reserve(principal, bytes)).await
     }
 
-    /// Calls `acquire` with the maximum wait, and marks the request as queued until it returns.
-    async fn wait_to_read<F: Future<Output = Option<CapacityGuard<UserId>>>>(
+    /// Marks the request as queued until `acquiring` completes.
+    async fn wait_to_read(
         &self,
         motion: &RequestProgress,
-        acquire: impl FnOnce(Duration) -> F,
+        acquiring: impl Future<Output = Option<CapacityGuard<UserId>>>,
     ) -> Result<CapacityGuard<UserId>, Failure> {
         let _queued = motion.mark_queued();
-        let guard = acquire(self.0.settings.admission_wait_max.get()).await;
-        guard.ok_or_else(|| self.busy(ErrorCode::ReadsBusy, "too many concurrent reads on this node"))
+        acquiring.await.ok_or_else(|| self.busy(ErrorCode::ReadsBusy, "too many concurrent reads on this node"))
     }
 
     /// The peers whose puts are not complete.
     pub(super) fn writers(&self, from_node: bool) -> &AwaitedPeers {
-        let budget = if from_node { &self.0.from_nodes } else { &self.0.from_clients };
-        &budget.writers
+        &self.put_budget(from_node).writers
     }
 
     /// The peers that have not yet received the data that this node has read for them.
@@ -414,7 +395,7 @@ impl DataPlane {
 
     pub(crate) fn busy(&self, code: ErrorCode, message: &str) -> Failure {
         Failure {
-            retry_after: self.0.settings.busy_retry_after.get(),
+            retry_after: self.settings().busy_retry_after.get(),
             ..Failure::new(self.me(), Kind::Busy, code, message)
         }
     }
@@ -423,7 +404,7 @@ impl DataPlane {
     pub(super) fn connection_limit_goodbye(&self) -> Goodbye {
         let message = "too many connections to this node from one user or node";
         Goodbye {
-            retry_after: self.0.settings.busy_retry_after.get(),
+            retry_after: self.settings().busy_retry_after.get(),
             ..Goodbye::new(Kind::Busy, ErrorCode::ConnectionsBusy, message)
         }
     }
