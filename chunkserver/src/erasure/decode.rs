@@ -10,7 +10,6 @@ use proto::bulk::blocks;
 use proto::bulk::frame::DATA_BYTES_MAX;
 use proto::bulk::grant::Grant;
 use proto::bulk::message::Failure;
-use proto::ticket::Principal;
 
 use super::source::{BLOCK, ChunkStream, Sources};
 use crate::cluster::Cluster;
@@ -54,17 +53,8 @@ impl DecodedChunk {
 }
 
 impl CachedChunk for DecodedChunk {
-    fn principal(&self) -> Principal {
-        self.grant.principal
-    }
-
     fn remote(&self) -> Option<Remote> {
         Some(Remote::Fragments)
-    }
-
-    /// Always succeeds, because the data plane checks the grant itself.
-    fn check_permission(&self) -> Result<(), Failure> {
-        Ok(())
     }
 
     fn next(&mut self, left: Range<u64>) -> BoxFuture<'_, Result<(Part, u64), Failure>> {

@@ -7,11 +7,10 @@ use chunkstore::reader::Part;
 use common::error::Kind;
 use common::ids::{AttemptId, ClusterId};
 use futures::future::BoxFuture;
-use proto::bulk::grant;
 use proto::bulk::message::Failure;
 use proto::error::{ErrorCode, RpcError};
 use proto::overlay::v1::CacheRead;
-use proto::ticket::{self, Body, Principal};
+use proto::ticket::Body;
 
 use super::cached::cache_nodes;
 use super::file::File;
@@ -25,38 +24,13 @@ use crate::peers::reader::{ChunkReader, LocatedChunk, Sources};
 use crate::peers::transfer_error;
 
 impl CachedChunks for Overlay {
-    fn open(self: Arc<Self>, read: CacheRead, attempt: AttemptId) -> Result<Box<dyn CachedChunk>, Failure> {
-        let (me, body) = (self.cluster.node_id(), self.verify(&read.ticket)?);
-        let principal = body.principal();
-        let file = File::from_ticket(read.ticket, body).ok().filter(|file| file.key(read.index) == attempt);
-        let file = Arc::new(file.ok_or_else(|| failure::not_permitted(me))?);
-        let (index, fetch) = (read.index, read.fetch);
-        let (overlay, tried) = (Arc::clone(&self), Vec::new());
-        Ok(Box::new(self.access.get(NearestCopies {
-            overlay,
-            file,
-            index,
-            principal,
-            fetch,
-            tried,
-            is_exhausted: false,
-        })))
-    }
-}
-
-impl Overlay {
-    /// Verifies a ticket. A failure is reported as the equivalent grant error, so that the client reacts in the usual
-    /// way: it renews the ticket or waits.
-    fn verify(&self, ticket: &[u8]) -> Result<Body, Failure> {
-        self.cluster.names.verify(ticket).map_err(|error| {
-            let error = match error {
-                ticket::Error::Forged => grant::Error::Invalid,
-                ticket::Error::Expired => grant::Error::Expired,
-                ticket::Error::Revoked => grant::Error::Revoked,
-                ticket::Error::UnknownKey => grant::Error::UnknownKey,
-            };
-            failure::from_grant_error(self.cluster.node_id(), error)
-        })
+    fn open(self: Arc<Self>, read: CacheRead, body: Body, attempt: AttemptId) -> Result<Box<dyn CachedChunk>, Failure> {
+        let CacheRead { ticket, index, fetch, .. } = read;
+        let file = File::from_ticket(ticket, body).ok().filter(|file| file.key(index) == attempt);
+        let file = Arc::new(file.ok_or_else(|| failure::not_permitted(self.cluster.node_id()))?);
+        let copies =
+            NearestCopies { overlay: Arc::clone(&self), file, index, fetch, tried: Vec::new(), is_exhausted: false };
+        Ok(Box::new(self.access.get(copies)))
     }
 }
 
@@ -66,7 +40,6 @@ struct NearestCopies {
     overlay: Arc<Overlay>,
     file: Arc<File>,
     index: u32,
-    principal: Principal,
     /// Whether the chunk may be fetched on a cache miss. This is false for gets that come from other clusters, so that
     /// clusters cannot fetch from each other in a cycle.
     fetch: bool,
@@ -150,14 +123,6 @@ impl Sources for NearestCopies {
 impl CachedChunk for ReadThrough<NearestCopies> {
     fn remote(&self) -> Option<Remote> {
         self.is_miss().then_some(Remote::Cluster)
-    }
-
-    fn principal(&self) -> Principal {
-        self.origin.principal
-    }
-
-    fn check_permission(&self) -> Result<(), Failure> {
-        self.origin.overlay.verify(&self.origin.file.ticket).map(drop)
     }
 
     fn next(&mut self, left: Range<u64>) -> BoxFuture<'_, Result<(Part, u64), Failure>> {

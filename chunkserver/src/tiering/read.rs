@@ -40,15 +40,6 @@ impl CachedChunk for ReadThrough<TierOrigin> {
         self.is_miss().then_some(Remote::Tier)
     }
 
-    fn principal(&self) -> Principal {
-        self.origin.grant.principal
-    }
-
-    /// Always succeeds, because the data plane checks the grant itself.
-    fn check_permission(&self) -> Result<(), Failure> {
-        Ok(())
-    }
-
     fn next(&mut self, left: Range<u64>) -> BoxFuture<'_, Result<(Part, u64), Failure>> {
         let me = self.origin.tiering.cluster.node_id();
         Box::pin(async move {

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use proto::bulk::grant::Grant;
 use proto::bulk::message::Failure;
 use proto::overlay::v1::CacheRead;
-use proto::ticket::Principal;
+use proto::ticket::Body;
 
 pub(crate) type CacheOrigins = (Arc<dyn CachedChunks>, Arc<dyn TieredChunks>);
 
@@ -24,8 +24,8 @@ pub(crate) enum Remote {
 
 /// The provider of other clusters' chunks.
 pub(crate) trait CachedChunks: Send + Sync {
-    /// Checks that `read` permits reading `attempt`. Does no I/O.
-    fn open(self: Arc<Self>, read: CacheRead, attempt: AttemptId) -> Result<Box<dyn CachedChunk>, Failure>;
+    /// Checks that `read`, whose ticket has the verified content `body`, permits reading `attempt`. Does no I/O.
+    fn open(self: Arc<Self>, read: CacheRead, body: Body, attempt: AttemptId) -> Result<Box<dyn CachedChunk>, Failure>;
 }
 
 /// The provider of this cluster's chunks that are in a tier.
@@ -36,13 +36,8 @@ pub(crate) trait TieredChunks: Send + Sync {
 
 /// One get request that the cache serves.
 pub(crate) trait CachedChunk: Send {
-    fn principal(&self) -> Principal;
-
     /// Where the chunk must be fetched from; `None` if it is completely cached.
     fn remote(&self) -> Option<Remote>;
-
-    /// Fails once the ticket has expired or its login has ended.
-    fn check_permission(&self) -> Result<(), Failure>;
 
     /// Returns the verified blocks at the start of the unread range `left` (at most 1 MiB), and the chunk's length.
     /// `left` begins at a block boundary, where the previous part ended. The call may wait for another cluster.

@@ -9,7 +9,6 @@ use futures::future::BoxFuture;
 use proto::bulk::blocks;
 use proto::bulk::grant::Grant;
 use proto::bulk::message::Failure;
-use proto::ticket::Principal;
 
 use super::cached::{CachedChunk, Remote};
 use crate::data_plane::server::{DataPlane, failure};
@@ -21,17 +20,8 @@ pub(super) struct StoredChecksums {
 }
 
 impl CachedChunk for StoredChecksums {
-    fn principal(&self) -> Principal {
-        self.grant.principal
-    }
-
     fn remote(&self) -> Option<Remote> {
         None
-    }
-
-    /// Always succeeds, because the data plane checks the grant itself.
-    fn check_permission(&self) -> Result<(), Failure> {
-        Ok(())
     }
 
     fn next(&mut self, _: Range<u64>) -> BoxFuture<'_, Result<(Part, u64), Failure>> {

@@ -17,6 +17,7 @@ pub(crate) mod hot_cache;
 use std::ops::Range;
 use std::time::Duration;
 
+use bytes::Bytes;
 use chunkstore::reader::{BLOCKS_PER_PART_MAX, Part, Reader};
 use common::error::Kind;
 use common::ids::{AttemptId, NodeId};
@@ -45,8 +46,23 @@ pub(crate) struct AdmittedGet {
 
 enum Source {
     Store(StoredGet),
-    /// A get from the read cache. The grant is present only for tiers, fragments and checksums.
-    Cache(Box<dyn CachedChunk>, Option<Grant>),
+    Cache(Box<dyn CachedChunk>, Permission),
+}
+
+/// The right to a get from the read cache. It is checked again before each part is sent.
+enum Permission {
+    /// For tiers, fragments and checksums.
+    Grant(Grant),
+    /// For the chunks of other clusters.
+    Ticket(Bytes, Principal),
+}
+
+impl Permission {
+    const fn principal(&self) -> Principal {
+        match self {
+            Self::Grant(Grant { principal, .. }) | Self::Ticket(_, principal) => *principal,
+        }
+    }
 }
 
 struct StoredGet {
@@ -72,14 +88,17 @@ pub(crate) fn admit(plane: &DataPlane, peer: Peer, get: &GetRequest) -> Result<A
             if range != (0..BLOCK_BYTES as u64) {
                 return Err(failure::not_permitted(plane.me()));
             }
-            Source::Cache(Box::new(StoredChecksums { plane: plane.clone(), grant }), Some(grant))
+            Source::Cache(Box::new(StoredChecksums { plane: plane.clone(), grant }), Permission::Grant(grant))
         }
         Some((read, Some((clusters, _)))) if read.tier_grant.is_empty() => {
-            Source::Cache(clusters.open(read, get.attempt)?, None)
+            let body = plane.verify_ticket(&read.ticket)?;
+            let permission = Permission::Ticket(read.ticket.clone(), body.principal());
+            Source::Cache(clusters.open(read, body, get.attempt)?, permission)
         }
         Some((read, Some((_, tiers)))) => {
             let grant = admit_stored(plane, peer, &read.tier_grant, get, range.end)?.grant;
-            Source::Cache(if read.decode { plane.decode(grant)? } else { tiers.open_granted(grant) }, Some(grant))
+            let chunk = if read.decode { plane.decode(grant)? } else { tiers.open_granted(grant) };
+            Source::Cache(chunk, Permission::Grant(grant))
         }
         Some((_, None)) | None => Source::Store(admit_stored(plane, peer, &get.grant, get, range.end)?),
     };
@@ -118,7 +137,7 @@ impl AdmittedGet {
     pub(crate) fn principal(&self) -> Principal {
         match &self.source {
             Source::Store(get) => get.grant.principal,
-            Source::Cache(chunk, _) => chunk.principal(),
+            Source::Cache(_, permission) => permission.principal(),
         }
     }
 
@@ -132,7 +151,7 @@ impl AdmittedGet {
     pub(crate) async fn run(self, plane: &DataPlane, request: RequestNumber, answers: &ResponseWriter) {
         let sent = match self.source {
             Source::Store(get) => get.send(plane, request, answers).await,
-            Source::Cache(chunk, grant) => send_cached(chunk, grant, self.range, plane, request, answers).await,
+            Source::Cache(chunk, right) => send_cached(chunk, right, self.range, plane, request, answers).await,
         };
         match sent {
             Ok(None) => {}
@@ -167,13 +186,13 @@ async fn send_part(
 /// minimum rate is checked.
 async fn send_cached(
     mut chunk: Box<dyn CachedChunk>,
-    grant: Option<Grant>,
+    permission: Permission,
     range: Range<u64>,
     plane: &DataPlane,
     request: RequestNumber,
     answers: &ResponseWriter,
 ) -> Result<Option<GetEnd>, Failure> {
-    let principal = chunk.principal().user;
+    let principal = permission.principal().user;
     let _miss = match chunk.remote() {
         Some(remote) => Some(plane.admit_miss(remote, principal, answers.request_progress()).await?),
         None => None,
@@ -188,7 +207,10 @@ async fn send_cached(
         let waiting = answers.request_progress().mark_queued();
         let (part, chunk_length) = chunk.next(at..range.end).await?;
         drop(waiting);
-        grant.map_or_else(|| chunk.check_permission(), |grant| plane.check_grant(&grant))?;
+        match &permission {
+            Permission::Grant(grant) => plane.check_grant(grant)?,
+            Permission::Ticket(ticket, _) => plane.verify_ticket(ticket).map(drop)?,
+        }
         at += part.bytes.len() as u64;
         let (begun, left) =
             (plane.clock().now(), plane.settings().transfer_timeout(at - start).saturating_sub(sending));

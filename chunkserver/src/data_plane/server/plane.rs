@@ -18,7 +18,7 @@ use proto::bulk::message::{Failure, Goodbye};
 use proto::bulk::pipeline::PIPELINED_BYTES_MAX;
 use proto::bulk::pool::{Limits, Pool};
 use proto::error::ErrorCode;
-use proto::ticket::Principal;
+use proto::ticket::{self, Body, Principal};
 use proto::trace::TraceParent;
 use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
@@ -273,6 +273,20 @@ impl DataPlane {
             None => grant::Error::UnknownKey,
         };
         Err(failure::from_grant_error(self.me(), error))
+    }
+
+    /// Verifies a ticket. A failure is reported as the equivalent grant error, so that the client reacts in the usual
+    /// way: it renews the ticket or waits.
+    pub(crate) fn verify_ticket(&self, ticket: &[u8]) -> Result<Body, Failure> {
+        self.names().verify(ticket).map_err(|error| {
+            let error = match error {
+                ticket::Error::Forged => grant::Error::Invalid,
+                ticket::Error::Expired => grant::Error::Expired,
+                ticket::Error::Revoked => grant::Error::Revoked,
+                ticket::Error::UnknownKey => grant::Error::UnknownKey,
+            };
+            failure::from_grant_error(self.me(), error)
+        })
     }
 
     /// Whether this node knows that the login `principal` has ended.
