@@ -31,7 +31,7 @@ use proto::trace::TraceParent;
 use proto::trace_span;
 use tracing::Span;
 
-use crate::data_plane::server::{BlocksOfGet, DataPlane, Peer, ResponseWriter, failure};
+use crate::data_plane::server::{BlocksOfGet, DataPlane, Peer, Response, ResponseWriter, failure};
 use cached::CachedChunk;
 use checksums::StoredChecksums;
 
@@ -158,13 +158,13 @@ impl AdmittedGet {
             Ok(Some(end)) => {
                 plane.counters().gets.inc();
                 tracing::debug!("chunk sent");
-                answers.send_get_end(request, end).await;
+                answers.send(request, Response::GetEnd(end)).await;
             }
             Err(failure) => {
                 let (attempt, code) = (self.attempt, failure.code.as_str());
                 tracing::debug!(%attempt, code, "a get failed: {}", failure.message);
                 plane.counters().count_failure(failure.kind);
-                answers.send_failure(request, failure).await;
+                answers.send(request, Response::Failed(failure)).await;
             }
         }
     }
@@ -178,7 +178,7 @@ async fn send_part(
     blocks: BlocksOfGet,
     left: Duration,
 ) -> Result<bool, Failure> {
-    let is_open = plane.clock().timeout(left, answers.send_blocks(request, blocks)).await;
+    let is_open = plane.clock().timeout(left, answers.send(request, Response::Blocks(blocks))).await;
     is_open.ok_or_else(|| failure::too_slow(plane.me(), "the reader receives the chunk too slowly"))
 }
 

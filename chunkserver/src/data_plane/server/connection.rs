@@ -31,7 +31,7 @@ use super::awaited_peers::PeerWait;
 use super::failure;
 use super::peer::{NodeClaim, Peer};
 use super::plane::DataPlane;
-use super::responses::ResponseWriter;
+use super::responses::{Response, ResponseWriter};
 use crate::data_plane::read;
 use crate::data_plane::write::{self, Blocks, PutReceiver};
 
@@ -122,7 +122,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         let reporting =
             send_progress(self.plane.clone(), self.activity.clone(), self.responses.clone(), Arc::clone(&self.login));
         let end = tokio::select! {
-            end = self.read_all() => end,
+            end = self.read_all() => end.err().unwrap_or(CloseReason::Closed),
             () = reporting => CloseReason::Goodbye(revoked()),
             () = gone.triggered() => CloseReason::Closed,
             () = shutdown.triggered() => {
@@ -141,22 +141,16 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
             }
             CloseReason::Goodbye(goodbye) => {
                 tracing::debug!(peer = ?self.peer, code = goodbye.code.as_str(), "closing a data connection");
-                self.responses.send_goodbye(goodbye).await;
+                self.responses.send(RequestNumber::CONNECTION, Response::Goodbye(goodbye)).await;
             }
         }
     }
 
-    async fn read_all(&mut self) -> CloseReason {
-        loop {
-            let frame = match self.next().await {
-                Ok(Some(frame)) => frame,
-                Ok(None) => return CloseReason::Closed,
-                Err(end) => return end,
-            };
-            if let Err(end) = self.handle_frame(frame).await {
-                return end;
-            }
+    async fn read_all(&mut self) -> Result<(), CloseReason> {
+        while let Some(frame) = self.next().await? {
+            self.handle_frame(frame).await?;
         }
+        Ok(())
     }
 
     /// Returns the next frame. Fails on a timeout, whose length depends on the requests in progress.
@@ -245,11 +239,8 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         if self.plane.clock().now().since(self.opened) <= most {
             return Ok(());
         }
-        Err(CloseReason::Goodbye(Goodbye::new(
-            Kind::Retry,
-            ErrorCode::OldConnection,
-            format!("the connection is older than {most:?}"),
-        )))
+        let message = format!("the connection is older than {most:?}");
+        Err(CloseReason::Goodbye(Goodbye::new(Kind::Retry, ErrorCode::OldConnection, message)))
     }
 
     /// Checks again whether the peer is the node that it claims to be. Connections between nodes are long-lived, and
@@ -393,7 +384,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
 
     async fn fail(&mut self, request: RequestNumber, failure: Failure) {
         self.plane.counters().count_failure(failure.kind);
-        self.responses.send_failure(request, failure).await;
+        self.responses.send(request, Response::Failed(failure)).await;
     }
 }
 

@@ -28,5 +28,5 @@ pub(crate) use admission::{BufferReservation, ReservedBuffer, WeakBufferReservat
 pub(crate) use peer::Peer;
 pub use plane::{DataPlane, Parts};
 pub(crate) use request_progress::RequestProgress;
-pub(crate) use responses::{BlocksOfGet, ResponseWriter};
+pub(crate) use responses::{BlocksOfGet, Response, ResponseWriter};
 pub use serve::serve;

@@ -24,10 +24,11 @@ const RESPONSES_WAITING_MAX: usize = 4;
 /// Buffered responses are flushed once they exceed this size, or when the response queue is empty.
 const GATHERED_BYTES_MAX: usize = 64 << 10;
 
-enum Response {
+pub(crate) enum Response {
     Stored(Box<Receipt>),
     Failed(Failure),
     Blocks(BlocksOfGet),
+    /// All blocks of a get were sent.
     GetEnd(GetEnd),
     Progress,
     Goodbye(Goodbye),
@@ -48,31 +49,9 @@ pub(crate) struct ResponseWriter {
 }
 
 impl ResponseWriter {
-    pub(crate) async fn send_receipt(&self, request: RequestNumber, receipt: Receipt) {
-        self.send(request, Response::Stored(Box::new(receipt))).await;
-    }
-
-    pub(crate) async fn send_failure(&self, request: RequestNumber, failure: Failure) {
-        self.send(request, Response::Failed(failure)).await;
-    }
-
-    /// Sends the next blocks of a get. Returns false if the connection is closed.
-    pub(crate) async fn send_blocks(&self, request: RequestNumber, blocks: BlocksOfGet) -> bool {
-        self.queue.send((request, Response::Blocks(blocks))).await.is_ok()
-    }
-
-    /// Reports that all blocks of a get were sent.
-    pub(crate) async fn send_get_end(&self, request: RequestNumber, end: GetEnd) {
-        self.send(request, Response::GetEnd(end)).await;
-    }
-
-    pub(super) async fn send_goodbye(&self, goodbye: Goodbye) {
-        self.send(RequestNumber::CONNECTION, Response::Goodbye(goodbye)).await;
-    }
-
-    async fn send(&self, request: RequestNumber, response: Response) {
-        // An error means that the connection is closed.
-        let _ = self.queue.send((request, response)).await;
+    /// Returns false if the connection is closed.
+    pub(crate) async fn send(&self, request: RequestNumber, response: Response) -> bool {
+        self.queue.send((request, response)).await.is_ok()
     }
 
     pub(crate) fn request_progress(&self) -> &RequestProgress {

@@ -32,7 +32,7 @@ use proto::bulk::frame::RequestNumber;
 use proto::bulk::message::Failure;
 use proto::bulk::receipt::Receipt;
 
-use crate::data_plane::server::{DataPlane, ResponseWriter, failure};
+use crate::data_plane::server::{DataPlane, Response, ResponseWriter, failure};
 
 /// Why a put ended without a receipt.
 pub(crate) enum PutError {
@@ -88,12 +88,12 @@ async fn report(
         Ok(receipt) => {
             plane.counters().puts.inc();
             tracing::debug!("chunk stored");
-            answers.send_receipt(request, receipt).await;
+            answers.send(request, Response::Stored(Box::new(receipt))).await;
         }
         Err(PutError::Failed(failure)) => {
             tracing::debug!(node = %failure.node, code = failure.code.as_str(), "a put failed: {}", failure.message);
             plane.counters().count_failure(failure.kind);
-            answers.send_failure(request, failure).await;
+            answers.send(request, Response::Failed(failure)).await;
         }
         Err(PutError::Abandoned) => {}
     }

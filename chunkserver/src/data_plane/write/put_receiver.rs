@@ -65,19 +65,12 @@ impl AdmittedPut {
 impl PutReceiver {
     /// Whether the task has ended, so that no further block is expected.
     pub(crate) fn is_over(&self) -> bool {
-        match self {
-            PutReceiver::Streamed { inbox, .. } => inbox.is_closed(),
-            PutReceiver::Small(_) => false,
-        }
+        matches!(self, PutReceiver::Streamed { inbox, .. } if inbox.is_closed())
     }
 
-    /// Whether the deadline for the blocks has passed at `now`.
+    /// Whether the deadline for the blocks has passed at `now`. The task of a streamed put enforces its own time limit.
     pub(crate) fn is_overdue(&self, now: Instant) -> bool {
-        match self {
-            // The task enforces its own time limit.
-            PutReceiver::Streamed { .. } => false,
-            PutReceiver::Small(gathered) => now >= gathered.due,
-        }
+        matches!(self, PutReceiver::Small(gathered) if now >= gathered.due)
     }
 
     /// Returns a buffer for the next blocks. Waits until earlier blocks are stored and forwarded. Returns `None` if the
