@@ -26,6 +26,7 @@ use proto::error::ErrorCode;
 use super::copy_pace::Work;
 use super::server::{BufferReservation, DataPlane, failure};
 use super::write::with_finish_timeout;
+use chunkstore::error::Error as StoreError;
 use chunkstore::record::{RecordMeta, Stored};
 use chunkstore::writer::{Begun, Writer};
 
@@ -69,181 +70,169 @@ pub(crate) async fn copy(plane: &DataPlane, copy: &PlannedCopy, computed: Option
 }
 
 async fn copy_chunk(plane: &DataPlane, copy: &PlannedCopy, computed: Option<Computed>) -> Result<Stored, Failure> {
-    let of_store = |error: chunkstore::error::Error| failure::from_store_error(plane.me(), &error);
+    let of_store = |error: StoreError| failure::from_store_error(plane.me(), &error);
     let window = plane.admit_copy(copy.length).await?;
-    let beginning =
-        async { plane.store().begin(copy.meta.clone(), copy.length, Some(copy.disk)).await.map_err(of_store) };
-    let mut writer = match with_finish_timeout(plane, plane.me(), beginning).await? {
+    let beginning = plane.store().begin(copy.meta.clone(), copy.length, Some(copy.disk));
+    let mut writer = match await_store(plane, beginning).await? {
         Begun::Writing(writer) => writer,
         // The copy already exists, but the leader does not know that yet.
         Begun::Stored(stored) => return Ok(stored),
     };
-    if let Err(failure) = fetch_from_sources(plane, copy, &window, &mut writer).await {
-        append_computed(plane, copy, computed.ok_or(failure)?, &mut writer).await?;
+    let mut transfer = Transfer { plane, copy, window: &window, writer: &mut writer };
+    if let Err(failure) = transfer.fetch_from_sources().await {
+        transfer.append_computed(computed.ok_or(failure)?).await?;
     }
-    let finishing = async { writer.finish(copy.digest).await.map_err(of_store) };
-    let stored = with_finish_timeout(plane, plane.me(), finishing).await?;
+    let stored = await_store(plane, writer.finish(copy.digest)).await?;
     let verifying = plane.store().verify(copy.meta.replica);
     plane.copy_pace().step(plane.clock(), copy.disk, Work::Other, verifying).await.map_err(of_store)?;
     plane.counters().copied_bytes.inc_by(stored.length);
     Ok(stored)
 }
 
-/// Appends the part of `computed` that `writer` lacks.
-async fn append_computed(
+/// Limits an operation of the store to `finish_timeout`.
+fn await_store<T>(
     plane: &DataPlane,
-    copy: &PlannedCopy,
-    mut computed: Computed,
-    writer: &mut Writer,
-) -> Result<(), Failure> {
-    let (me, mut skipped) = (plane.me(), writer.length() as usize);
-    loop {
-        let step = async {
-            let Some(mut frame) = computed.try_next().await? else { return Ok(false) };
-            skipped -= frame.split_to(skipped.min(frame.len())).len();
-            if !frame.is_empty() {
-                let first_block = (writer.length() / BLOCK_BYTES as u64) as u32;
-                let checksums = blocks::checksums(copy.meta.replica.attempt(), first_block, &frame);
-                let storing = writer.append(AlignedBuf::copied_from(&frame).freeze(), &checksums);
-                with_finish_timeout(plane, me, storing.map_err(|error| failure::from_store_error(me, &error))).await?;
-            }
-            Ok::<_, Failure>(true)
-        };
-        if !plane.copy_pace().step(plane.clock(), copy.disk, Work::Other, step).await? {
-            return Ok(());
-        }
-    }
-}
-
-/// Appends the whole chunk to `writer`. Each source continues where the previous one stopped. A source that stopped at
-/// a damaged block is asked again once another has supplied that block.
-async fn fetch_from_sources(
-    plane: &DataPlane,
-    copy: &PlannedCopy,
-    window: &BufferReservation,
-    writer: &mut Writer,
-) -> Result<(), Failure> {
+    work: impl Future<Output = Result<T, StoreError>>,
+) -> impl Future<Output = Result<T, Failure>> {
     let me = plane.me();
-    let mut last = Failure::new(me, Kind::NotFound, ErrorCode::NoSource, "no node has a copy to read");
-    let mut sources: VecDeque<&(NodeId, Bytes)> = copy.sources.iter().collect();
-    sources.make_contiguous().sort_by_cached_key(|source| plane.is_cut_off_from(source.0));
-    let mut damaged = Vec::new();
-    while let Some(source) = sources.pop_front() {
-        let (node, offset) = (source.0, writer.length());
-        let Err(failure) = Box::pin(fetch_rest(plane, copy, node, &source.1, window, writer)).await else {
-            return Ok(());
-        };
-        // If this node itself refuses the copy, another source does not help.
-        if failure.node == me && node != me {
-            return Err(failure);
-        }
-        tracing::debug!(replica = %copy.meta.replica, %node, code = failure.code.as_str(), "cannot copy from a node");
-        if writer.length() > offset {
-            sources.extend(std::mem::take(&mut damaged));
-        }
-        if failure.kind == Kind::Corrupt {
-            damaged.push(source);
-        }
-        last = failure;
-    }
-    Err(last)
+    with_finish_timeout(plane, me, work.map_err(move |error| failure::from_store_error(me, &error)))
 }
 
-/// Appends the rest of the chunk to `writer`, as far as `node` can supply it.
-async fn fetch_rest(
-    plane: &DataPlane,
-    copy: &PlannedCopy,
-    node: NodeId,
-    grant: &Bytes,
-    window: &BufferReservation,
-    writer: &mut Writer,
-) -> Result<(), Failure> {
-    if copy.length <= PIPELINED_BYTES_MAX as u64 && writer.length() == 0 {
-        match fetch_small(plane, copy, node, grant, writer).await {
-            // The shared connection carries only whole chunks, so fetch a damaged chunk over a dedicated one.
-            Err(failure) if failure.kind == Kind::Corrupt => {}
-            outcome => return outcome,
-        }
-    }
-    fetch(plane, copy, node, grant, window, writer).await
+struct Transfer<'a> {
+    plane: &'a DataPlane,
+    copy: &'a PlannedCopy,
+    window: &'a BufferReservation,
+    writer: &'a mut Writer,
 }
 
-/// Appends a small chunk to `writer`. All small copies from `node` share one connection, and their requests are sent in
-/// batches.
-async fn fetch_small(
-    plane: &DataPlane,
-    copy: &PlannedCopy,
-    node: NodeId,
-    grant: &Bytes,
-    writer: &mut Writer,
-) -> Result<(), Failure> {
-    let (me, target) = (plane.me(), plane.target(node)?);
-    let getting = async {
-        let chunk = async { plane.peers().pipeline_for_gets(&target).await?.get(copy.request(grant, 0)).await };
-        chunk.await.map_err(|error| failure::from_delegate_error(me, error))
-    };
-    let step = async {
-        let chunk = with_finish_timeout(plane, node, Box::pin(getting)).await?;
-        let storing = writer.append(chunk.data, &chunk.checksums);
-        with_finish_timeout(plane, me, async { storing.await.map_err(|error| failure::from_store_error(me, &error)) })
-            .await
-    };
-    plane.copy_pace().step(plane.clock(), copy.disk, Work::Other, step).await
-}
-
-/// Appends the rest of the chunk to `writer`, over a dedicated connection.
-async fn fetch(
-    plane: &DataPlane,
-    copy: &PlannedCopy,
-    node: NodeId,
-    grant: &Bytes,
-    window: &BufferReservation,
-    writer: &mut Writer,
-) -> Result<(), Failure> {
-    let me = plane.me();
-    let of_peer = |error: PeerError| failure::from_delegate_error(me, error);
-    let mut connection = plane.peers().connection(&plane.target(node)?).await.map_err(of_peer)?;
-    let offset = writer.length();
-    if !offset.is_multiple_of(BLOCK_BYTES as u64) {
-        return Err(failure::malformed(node, "the received data ends in the middle of a block"));
-    }
-    let frame_bytes = usize::try_from(copy.length).map_or(DATA_BYTES_MAX, |length| length.min(DATA_BYTES_MAX));
-    let mut get = connection.get(&copy.request(grant, offset)).await.map_err(of_peer)?;
-    // Do not wait for another buffer after the last block, because the store may still hold all of them.
-    while writer.length() < copy.length {
-        let mut buffer = window.take().await;
-        let kind = if copy.length - writer.length() >= DATA_BYTES_MAX as u64 { Work::FullFrame } else { Work::Other };
-        let step = async {
-            let room = buffer
-                .prefix_mut(frame_bytes)
-                .ok_or_else(|| failure::malformed(me, "the buffer is too small for a frame"))?;
-            let Some(received) = get.next(room).await.map_err(of_peer)? else {
-                return Err(failure::malformed(node, "the chunk is shorter than its recorded length"));
-            };
-            let mut bytes = buffer.freeze(received.length);
-            // Frames are short near damaged blocks. The store collects 1 MiB before it writes, so short frames would
-            // use up all reserved buffers. Move such a frame out of its reserved buffer.
-            if received.length < frame_bytes && writer.length() + (received.length as u64) < copy.length {
-                bytes = AlignedBuf::copied_from(&bytes).freeze();
-            }
-            let storing = async {
-                writer.append(bytes, &received.checksums).await?;
-                // The step must include the disk write, because the throttling pause is proportional to the step's
-                // duration.
-                if plane.copy_pace().are_users_active(plane.clock().now()) {
-                    writer.flush().await?;
+impl Transfer<'_> {
+    /// Appends the part of `computed` that `writer` lacks.
+    async fn append_computed(&mut self, mut computed: Computed) -> Result<(), Failure> {
+        let Self { plane, copy, .. } = *self;
+        let mut skipped = self.writer.length() as usize;
+        loop {
+            let step = async {
+                let Some(mut frame) = computed.try_next().await? else { return Ok(false) };
+                skipped -= frame.split_to(skipped.min(frame.len())).len();
+                if !frame.is_empty() {
+                    let first_block = (self.writer.length() / BLOCK_BYTES as u64) as u32;
+                    let checksums = blocks::checksums(copy.meta.replica.attempt(), first_block, &frame);
+                    let storing = self.writer.append(AlignedBuf::copied_from(&frame).freeze(), &checksums);
+                    await_store(plane, storing).await?;
                 }
-                Ok(())
+                Ok::<_, Failure>(true)
             };
-            with_finish_timeout(plane, me, async {
-                storing.await.map_err(|error| failure::from_store_error(me, &error))
-            })
-            .await
-        };
-        plane.copy_pace().step(plane.clock(), copy.disk, kind, step).await?;
+            if !plane.copy_pace().step(plane.clock(), copy.disk, Work::Other, step).await? {
+                return Ok(());
+            }
+        }
     }
-    match get.next(&mut []).await.map_err(of_peer)? {
-        None => Ok(()),
-        Some(_) => Err(failure::malformed(node, "the chunk is longer than its recorded length")),
+
+    /// Appends the whole chunk to `writer`. Each source continues where the previous one stopped. A source that stopped
+    /// at a damaged block is asked again once another has supplied that block.
+    async fn fetch_from_sources(&mut self) -> Result<(), Failure> {
+        let Self { plane, copy, .. } = *self;
+        let me = plane.me();
+        let mut last = Failure::new(me, Kind::NotFound, ErrorCode::NoSource, "no node has a copy to read");
+        let mut sources: VecDeque<&(NodeId, Bytes)> = copy.sources.iter().collect();
+        sources.make_contiguous().sort_by_cached_key(|source| plane.is_cut_off_from(source.0));
+        let mut damaged = Vec::new();
+        while let Some(source) = sources.pop_front() {
+            let (node, offset) = (source.0, self.writer.length());
+            let Err(failure) = Box::pin(self.fetch_rest(node, &source.1)).await else {
+                return Ok(());
+            };
+            // If this node itself refuses the copy, another source does not help.
+            if failure.node == me && node != me {
+                return Err(failure);
+            }
+            let code = failure.code.as_str();
+            tracing::debug!(replica = %copy.meta.replica, %node, code, "cannot copy from a node");
+            if self.writer.length() > offset {
+                sources.extend(std::mem::take(&mut damaged));
+            }
+            if failure.kind == Kind::Corrupt {
+                damaged.push(source);
+            }
+            last = failure;
+        }
+        Err(last)
+    }
+
+    /// Appends the rest of the chunk to `writer`, as far as `node` can supply it.
+    async fn fetch_rest(&mut self, node: NodeId, grant: &Bytes) -> Result<(), Failure> {
+        if self.copy.length <= PIPELINED_BYTES_MAX as u64 && self.writer.length() == 0 {
+            match self.fetch_small(node, grant).await {
+                // The shared connection carries only whole chunks, so fetch a damaged chunk over a dedicated one.
+                Err(failure) if failure.kind == Kind::Corrupt => {}
+                outcome => return outcome,
+            }
+        }
+        self.fetch(node, grant).await
+    }
+
+    /// Appends a small chunk to `writer`. All small copies from `node` share one connection, and their requests are
+    /// sent in batches.
+    async fn fetch_small(&mut self, node: NodeId, grant: &Bytes) -> Result<(), Failure> {
+        let Self { plane, copy, .. } = *self;
+        let (me, target) = (plane.me(), plane.target(node)?);
+        let getting = async {
+            let chunk = async { plane.peers().pipeline_for_gets(&target).await?.get(copy.request(grant, 0)).await };
+            chunk.await.map_err(|error| failure::from_delegate_error(me, error))
+        };
+        let step = async {
+            let chunk = with_finish_timeout(plane, node, Box::pin(getting)).await?;
+            await_store(plane, self.writer.append(chunk.data, &chunk.checksums)).await
+        };
+        plane.copy_pace().step(plane.clock(), copy.disk, Work::Other, step).await
+    }
+
+    /// Appends the rest of the chunk to `writer`, over a dedicated connection.
+    async fn fetch(&mut self, node: NodeId, grant: &Bytes) -> Result<(), Failure> {
+        let Self { plane, copy, window, .. } = *self;
+        let me = plane.me();
+        let of_peer = |error: PeerError| failure::from_delegate_error(me, error);
+        let mut connection = plane.peers().connection(&plane.target(node)?).await.map_err(of_peer)?;
+        let offset = self.writer.length();
+        if !offset.is_multiple_of(BLOCK_BYTES as u64) {
+            return Err(failure::malformed(node, "the received data ends in the middle of a block"));
+        }
+        let frame_bytes = usize::try_from(copy.length).map_or(DATA_BYTES_MAX, |length| length.min(DATA_BYTES_MAX));
+        let mut get = connection.get(&copy.request(grant, offset)).await.map_err(of_peer)?;
+        // Do not wait for another buffer after the last block, because the store may still hold all of them.
+        while self.writer.length() < copy.length {
+            let mut buffer = window.take().await;
+            let kind =
+                if copy.length - self.writer.length() >= DATA_BYTES_MAX as u64 { Work::FullFrame } else { Work::Other };
+            let step = async {
+                let room = buffer
+                    .prefix_mut(frame_bytes)
+                    .ok_or_else(|| failure::malformed(me, "the buffer is too small for a frame"))?;
+                let Some(received) = get.next(room).await.map_err(of_peer)? else {
+                    return Err(failure::malformed(node, "the chunk is shorter than its recorded length"));
+                };
+                let mut bytes = buffer.freeze(received.length);
+                // Frames are short near damaged blocks. The store collects 1 MiB before it writes, so short frames
+                // would use up all reserved buffers. Move such a frame out of its reserved buffer.
+                if received.length < frame_bytes && self.writer.length() + (received.length as u64) < copy.length {
+                    bytes = AlignedBuf::copied_from(&bytes).freeze();
+                }
+                let storing = async {
+                    self.writer.append(bytes, &received.checksums).await?;
+                    // The step must include the disk write, because the throttling pause is proportional to the
+                    // step's duration.
+                    if plane.copy_pace().are_users_active(plane.clock().now()) {
+                        self.writer.flush().await?;
+                    }
+                    Ok(())
+                };
+                await_store(plane, storing).await
+            };
+            plane.copy_pace().step(plane.clock(), copy.disk, kind, step).await?;
+        }
+        match get.next(&mut []).await.map_err(of_peer)? {
+            None => Ok(()),
+            Some(_) => Err(failure::malformed(node, "the chunk is longer than its recorded length")),
+        }
     }
 }
