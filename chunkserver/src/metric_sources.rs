@@ -79,8 +79,8 @@ pub(crate) struct NodeSources {
 impl NodeSources {
     pub(crate) fn register(self, registry: &Registry) -> Result<(), PrometheusError> {
         NodeMetrics::read_with(registry, &[], move |metrics| {
-            metrics.cpu.set([], f64::from(self.load.cpu_permille()) / 1000.0);
-            metrics.memory.set([], f64::from(self.load.memory_permille()) / 1000.0);
+            metrics.cpu.set([], f64::from(self.load.get().cpu_permille) / 1000.0);
+            metrics.memory.set([], f64::from(self.load.get().memory_permille) / 1000.0);
             self.set_disk_metrics(metrics);
             metrics.read_cache_bytes.set([], self.cache.bytes() as f64);
             let (manifests, hot) = (&self.cluster.manifests, self.plane.hot_cache());

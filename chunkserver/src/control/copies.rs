@@ -18,6 +18,7 @@ use server::background::Step;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::LeaderLink;
 use super::load::LoadView;
@@ -77,6 +78,7 @@ struct LeasedCopies {
 }
 
 pub(crate) async fn run(worker: CopyWorker) {
+    let worker = Arc::new(worker);
     let mut pace = worker.cluster.periodic_loop("copies", RENEW_PERIOD);
     let mut permits = BTreeMap::<DiskId, Arc<Semaphore>>::new();
     let computations = Arc::new(Semaphore::new(COMPUTATIONS_MAX));
@@ -88,13 +90,8 @@ pub(crate) async fn run(worker: CopyWorker) {
         let outcome = report_and_lease(&worker, &mut work).await.map(|copies| {
             for planned in copies {
                 let of_disk = permits.entry(planned.disk).or_insert_with(|| Arc::new(Semaphore::new(PERMITS_PER_DISK)));
-                let copying = execute_copy(
-                    Arc::clone(&worker.cluster),
-                    worker.plane.clone(),
-                    Arc::clone(of_disk),
-                    Arc::clone(&computations),
-                    planned,
-                );
+                let copying =
+                    execute_copy(Arc::clone(&worker), Arc::clone(of_disk), Arc::clone(&computations), planned);
                 tasks.spawn_on(task::boxed(copying), &worker.data);
             }
             // If there is no work, restart the loop, which waits until a heartbeat reply announces work.
@@ -149,8 +146,8 @@ fn capacity_share(worker: &CopyWorker) -> u64 {
     let disks = worker.plane.store().usage().into_iter().filter(|disk| disk.refuses_because.is_none());
     let latency = disks.max_by_key(|disk| disk.free).map(|disk| disk.latency).filter(|latency| latency.is_fresh);
     let latency = latency.map(|latency| latency.write + latency.sync);
-    let load = &worker.load;
-    headroom([load.cpu_permille().into(), memory, load.network_permille().into()], latency.unwrap_or_default())
+    let load = worker.load.get();
+    headroom([load.cpu_permille.into(), memory, load.network_permille.into()], latency.unwrap_or_default())
 }
 
 /// The unused share of the busiest resource. `loads` and the result are in thousandths.
@@ -184,8 +181,7 @@ async fn report_and_lease(worker: &CopyWorker, work: &mut LeasedCopies) -> Resul
 }
 
 async fn execute_copy(
-    cluster: Arc<Cluster>,
-    plane: DataPlane,
+    worker: Arc<CopyWorker>,
     permits: Arc<Semaphore>,
     computations: Arc<Semaphore>,
     planned: PlannedCopy,
@@ -195,25 +191,20 @@ async fn execute_copy(
     let _computation = if planned.has_stripe { computations.acquire().await.ok() } else { None };
     let _permits = permits.acquire_many(u32::try_from(needed).unwrap_or(1)).await;
     // Run in a child task, which is aborted with this one, so that a panic counts as an ordinary failed copy.
-    let mut task = JoinSet::new();
-    task.spawn(task::boxed(async move {
+    let copying = task::spawn(async move {
         match planned.has_stripe {
-            true => compute::copy(&cluster, &plane, planned).await,
-            false => copy(&plane, &planned, None).await,
+            true => compute::copy(&worker.cluster, &worker.plane, planned).await,
+            false => copy(&worker.plane, &planned, None).await,
         }
-    }));
-    match task.join_next().await {
-        Some(Ok(Ok(_))) => (replica, true),
-        Some(Ok(Err(failure))) => {
+    });
+    match AbortOnDropHandle::new(copying).await {
+        Ok(Ok(_)) => return (replica, true),
+        Ok(Err(failure)) => {
             tracing::warn!(%replica, code = failure.code.as_str(), "cannot copy a chunk: {}", failure.message);
-            (replica, false)
         }
-        None => (replica, false),
-        Some(Err(error)) => {
-            tracing::error!(%replica, %error, "a copy panicked");
-            (replica, false)
-        }
+        Err(error) => tracing::error!(%replica, %error, "a copy panicked"),
     }
+    (replica, false)
 }
 
 /// Parses a planned copy. A malformed one is skipped, and its lease expires.

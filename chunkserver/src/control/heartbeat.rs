@@ -180,7 +180,7 @@ async fn send_heartbeat(
 fn next_period(beat: &HeartbeatSender, reply: &wire::HeartbeatReply) -> Duration {
     let timings = &beat.cluster.config.timings;
     let usual = timings.heartbeat_period.get();
-    match beat.load.cpu_permille() < BUSY_PERMILLE {
+    match beat.load.get().cpu_permille < BUSY_PERMILLE {
         true => Duration::from_millis(reply.next_in_millis).clamp(usual, timings.idle_heartbeat_period()),
         false => usual,
     }
@@ -246,8 +246,8 @@ fn request(beat: &HeartbeatSender, unreported: &PendingReports) -> wire::Heartbe
         incarnation: beat.cluster.incarnation.to_vec().into(),
         received_bytes: Some(counters.map_or(0, |it| it.received_bytes.get() + it.copied_bytes.get())),
         load: Some(Load {
-            cpu_permille: beat.load.cpu_permille(),
-            memory_permille: beat.load.memory_permille(),
+            cpu_permille: beat.load.get().cpu_permille,
+            memory_permille: beat.load.get().memory_permille,
             capacity_bytes: space.capacity_bytes,
             used_bytes: disks.iter().map(|disk| disk.used_bytes).fold(0, u64::saturating_add),
             free_bytes: space.free_bytes,

@@ -112,7 +112,8 @@ async fn report_disk(
     if !settled.is_compared(disk) {
         compare_ranges(reporter, settled, disk).await?;
     }
-    let (mut reported, mut drops) = (0, DropStatus::default());
+    let mut reported = 0;
+    let mut drop_failure = None;
     let mut page = Page { after: None, items: Vec::new() };
     for range in Ranges::of(&reporter.store, disk) {
         // Yield, because these threads also send heartbeats.
@@ -121,7 +122,7 @@ async fn report_disk(
         let is_settled = settled.contains(before, &range);
         if is_settled || page.items.len() + range.len() > ITEMS_PER_REQUEST_MAX {
             if !page.items.is_empty() {
-                reported += report_page(reporter, settled, disk, &page, before, &mut drops).await?;
+                reported += report_page(reporter, settled, disk, &page, before, &mut drop_failure).await?;
                 reporter.cluster.clock.sleep(PAGE_PAUSE).await;
             }
             let after = if is_settled { range.last().map(|item| item.replica) } else { before };
@@ -132,8 +133,8 @@ async fn report_disk(
         }
     }
     // The log may have replicas beyond the last one that the disk has.
-    reported += report_page(reporter, settled, disk, &page, None, &mut drops).await?;
-    *failure = drops.failure.or(failure.take());
+    reported += report_page(reporter, settled, disk, &page, None, &mut drop_failure).await?;
+    *failure = drop_failure.or(failure.take());
     Ok(reported)
 }
 
@@ -172,22 +173,16 @@ async fn compare_ranges(reporter: &Reporter, settled: &mut SettledRanges, disk: 
     Ok(())
 }
 
-/// Holds the first error from executing drops on a disk. The disk is still compared after a failure, and does not delay
-/// other disks.
-#[derive(Default)]
-struct DropStatus {
-    failure: Option<RpcError>,
-}
-
 /// Sends a page that lists all replicas of the disk up to `through`, and executes the orders in the reply. Returns the
-/// number of items sent.
+/// number of items sent. `drop_failure` keeps the first error from executing drops on the disk. The disk is still
+/// compared after such a failure, and does not delay other disks.
 async fn report_page(
     reporter: &Reporter,
     settled: &mut SettledRanges,
     disk: DiskId,
     page: &Page,
     through: Option<ReplicaId>,
-    drops: &mut DropStatus,
+    drop_failure: &mut Option<RpcError>,
 ) -> Result<usize, RpcError> {
     let bound = |id: Option<ReplicaId>| id.map(|id| id.to_bytes().to_vec().into()).unwrap_or_default();
     let items = page.items.iter().map(|item| wire::InventoryItem {
@@ -227,8 +222,8 @@ async fn report_page(
     if reply.awaits_verification {
         reporter.wanted.notify_one();
     }
-    if drops.failure.is_none() {
-        drops.failure = apply_inventory_reply(reporter, &reply).await.err();
+    if drop_failure.is_none() {
+        *drop_failure = apply_inventory_reply(reporter, &reply).await.err();
     }
     Ok(page.items.len())
 }

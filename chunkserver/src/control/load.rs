@@ -3,7 +3,6 @@
 //! In a cgroup with limits, such as a container, CPU and memory load are relative to those limits.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use common::error::Kind;
@@ -18,28 +17,20 @@ use super::network_load::NetworkLoad;
 
 pub(crate) const PERIOD: Duration = Duration::from_secs(1);
 
-/// A cloneable view of the last sample, in thousandths.
+/// A cloneable view of the last sample.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct LoadView(Arc<Sample>);
+pub(crate) struct LoadView(Arc<Mutex<Sample>>);
 
-#[derive(Debug, Default)]
-struct Sample {
-    cpu_permille: AtomicU32,
-    memory_permille: AtomicU32,
-    network_permille: AtomicU32,
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Sample {
+    pub(crate) cpu_permille: u32,
+    pub(crate) memory_permille: u32,
+    pub(crate) network_permille: u32,
 }
 
 impl LoadView {
-    pub(crate) fn cpu_permille(&self) -> u32 {
-        self.0.cpu_permille.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn network_permille(&self) -> u32 {
-        self.0.network_permille.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn memory_permille(&self) -> u32 {
-        self.0.memory_permille.load(Ordering::Relaxed)
+    pub(crate) fn get(&self) -> Sample {
+        *self.0.lock()
     }
 }
 
@@ -72,9 +63,10 @@ fn sample(system: &mut Option<(System, Cgroups, NetworkLoad)>, now: Instant, vie
     system.refresh_memory_specifics(MemoryRefreshKind::nothing().with_ram());
     let cpu = load_permille(machine_cpu(system, cgroups.allowed_cpus()), &cgroups.sample_cpu(now));
     let memory = Usage { used: system.used_memory() as f64, limit: system.total_memory() as f64 };
-    view.0.cpu_permille.store(if is_first { 0 } else { cpu.max(1) }, Ordering::Relaxed);
-    view.0.memory_permille.store(load_permille(memory, &cgroups.memory()), Ordering::Relaxed);
-    view.0.network_permille.store(network.sample(PERIOD), Ordering::Relaxed);
+    let cpu_permille = if is_first { 0 } else { cpu.max(1) };
+    let memory_permille = load_permille(memory, &cgroups.memory());
+    let network_permille = network.sample(PERIOD);
+    *view.0.lock() = Sample { cpu_permille, memory_permille, network_permille };
     Ok(())
 }
 
@@ -104,8 +96,8 @@ mod tests {
     fn a_machine_uses_some_of_its_memory() {
         let view = LoadView::default();
         sample(&mut None, Instant::default(), &view).unwrap();
-        assert!((1..=1000).contains(&view.memory_permille()));
-        assert!(view.cpu_permille() <= 1000);
+        assert!((1..=1000).contains(&view.get().memory_permille));
+        assert!(view.get().cpu_permille <= 1000);
     }
 
     #[test]

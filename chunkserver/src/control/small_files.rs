@@ -24,62 +24,55 @@ use crate::cluster::api::kept_chunks::Sealer;
 
 const PERIOD: Duration = Duration::from_millis(500);
 
-struct SmallFileMover {
-    links: Arc<Links>,
-    budget: Budget,
-}
-
 pub(crate) async fn run(links: Arc<Links>) {
-    let mover = SmallFileMover { links, budget: Budget::default() };
-    mover.links.cluster.periodic_loop("small_files", PERIOD).run(|| mover.move_batch()).await;
+    let budget = Budget::default();
+    links.cluster.periodic_loop("small_files", PERIOD).run(|| move_batch(&links, &budget)).await;
 }
 
-impl SmallFileMover {
-    async fn move_batch(&self) -> Result<Step, RpcError> {
-        let cluster = &self.links.cluster;
-        let leadership = cluster.require_leadership().ok().filter(|ours| ours.moves_wait.load(Ordering::Relaxed));
-        let Some(leadership) = leadership else {
-            return Ok(Step::Idle);
-        };
-        // Do not move files to a cluster that accepts writes with only one replica. Such a move would weaken the
-        // durability that the supernodes acknowledged.
-        if cluster.copies_min(&*cluster.topology.view().await?) < 2 {
-            return Ok(Step::Idle);
-        }
-        let affiliation = Some(cluster.affiliation().await?);
-        let request = registry::BeginMovesRequest {
-            cluster_id: cluster.cluster_id().bytes().to_vec().into(),
-            epoch: leadership.epoch.get(),
-            affiliation,
-        };
-        let moves = cluster.supernodes.begin_moves(&request).await?.moves;
-        let step = if moves.is_empty() { Step::Idle } else { Step::More };
-        let outcomes = join_all(moves.iter().map(|file| self.move_file(file))).await;
-        outcomes.into_iter().collect::<Result<(), _>>().map(|()| step)
+async fn move_batch(links: &Arc<Links>, budget: &Budget) -> Result<Step, RpcError> {
+    let cluster = &links.cluster;
+    let leadership = cluster.require_leadership().ok().filter(|ours| ours.moves_wait.load(Ordering::Relaxed));
+    let Some(leadership) = leadership else {
+        return Ok(Step::Idle);
+    };
+    // Do not move files to a cluster that accepts writes with only one replica. Such a move would weaken the
+    // durability that the supernodes acknowledged.
+    if cluster.copies_min(&*cluster.topology.view().await?) < 2 {
+        return Ok(Step::Idle);
     }
+    let affiliation = Some(cluster.affiliation().await?);
+    let request = registry::BeginMovesRequest {
+        cluster_id: cluster.cluster_id().bytes().to_vec().into(),
+        epoch: leadership.epoch.get(),
+        affiliation,
+    };
+    let moves = cluster.supernodes.begin_moves(&request).await?.moves;
+    let step = if moves.is_empty() { Step::Idle } else { Step::More };
+    let outcomes = join_all(moves.iter().map(|file| move_file(links, budget, file))).await;
+    outcomes.into_iter().collect::<Result<(), _>>().map(|()| step)
+}
 
-    async fn move_file(&self, file: &registry::Move) -> Result<(), RpcError> {
-        let upload = Upload {
-            links: &self.links,
-            budget: &self.budget,
-            id: UploadId::new(file.upload_id),
-            size: file.content.len() as u64,
-            chunk_bytes: CHUNK_BYTES_MAX,
-            copies: file.copies,
-            path_hint: "",
-            digest: None,
-            kept: None,
-        };
-        match upload.run(&InlineFile(file.content.clone()), pending()).await? {
-            Some(refused) if refused.code == ErrorCode::Digest => {
-                Err(RpcError::new(Kind::Corrupt, refused.code, refused.message))
-            }
-            Some(refused) if refused.code == ErrorCode::NotEnoughClusters => {
-                let message = format!("cannot move an inline file to this cluster: {}", refused.message);
-                Err(RpcError::new(Kind::Retry, refused.code, message))
-            }
-            _ => Ok(()),
+async fn move_file(links: &Arc<Links>, budget: &Budget, file: &registry::Move) -> Result<(), RpcError> {
+    let upload = Upload {
+        links,
+        budget,
+        id: UploadId::new(file.upload_id),
+        size: file.content.len() as u64,
+        chunk_bytes: CHUNK_BYTES_MAX,
+        copies: file.copies,
+        path_hint: "",
+        digest: None,
+        kept: None,
+    };
+    match upload.run(&InlineFile(file.content.clone()), pending()).await? {
+        Some(refused) if refused.code == ErrorCode::Digest => {
+            Err(RpcError::new(Kind::Corrupt, refused.code, refused.message))
         }
+        Some(refused) if refused.code == ErrorCode::NotEnoughClusters => {
+            let message = format!("cannot move an inline file to this cluster: {}", refused.message);
+            Err(RpcError::new(Kind::Retry, refused.code, message))
+        }
+        _ => Ok(()),
     }
 }
 
