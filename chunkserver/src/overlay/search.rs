@@ -72,21 +72,12 @@ impl Overlay {
         if holder.id == found.peer.id && !found.cached {
             return shared_key(holder.id, &found.location, found.chunk);
         }
-        let request = manifest_request(file, &(found.location.index..found.location.index + 1));
-        let reply = self.cluster.clock.timeout(SHARED_KEY_WAIT_MAX, self.peers.manifest(holder, request)).await;
+        let index = found.location.index;
+        let asking = self.peers.manifest(holder, &file.ticket, file.version, index..index + 1);
+        let reply = self.cluster.clock.timeout(SHARED_KEY_WAIT_MAX, asking).await;
         let has_answered = reply.as_ref().is_some_and(|reply| !reply.as_ref().is_err_and(|it| it.kind.is_passing()));
         self.record_outcome(holder.id, has_answered);
         shared_key(holder.id, reply?.ok()?.chunks.first()?, found.chunk)
-    }
-}
-
-fn manifest_request(file: &File, wanted: &Range<u32>) -> files::GetManifestRequest {
-    files::GetManifestRequest {
-        ticket: file.ticket.clone(),
-        version: file.version,
-        first_index: wanted.start,
-        limit: Some(wanted.end - wanted.start),
-        with_fragments: false,
     }
 }
 
@@ -126,7 +117,7 @@ impl Search<'_> {
         if self.is_done() {
             return;
         }
-        let reply = self.overlay.peers.manifest(peer, manifest_request(self.file, &self.wanted)).await;
+        let reply = self.overlay.peers.manifest(peer, &self.file.ticket, self.file.version, self.wanted.clone()).await;
         self.overlay.record_outcome(peer.id, !reply.as_ref().is_err_and(|error| error.kind.is_passing()));
         match reply {
             Ok(page) if page.digest.as_ref() == self.file.digest.bytes() => {

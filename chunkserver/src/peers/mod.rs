@@ -7,9 +7,11 @@ pub(crate) mod reader;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use common::error::Kind;
 use common::ids::ClusterId;
 use common::net::Network;
@@ -85,8 +87,17 @@ impl Peers {
     pub(crate) async fn manifest(
         &self,
         peer: &Peer,
-        request: files::GetManifestRequest,
+        ticket: &Bytes,
+        version: u64,
+        indices: Range<u32>,
     ) -> Result<files::GetManifestReply, RpcError> {
+        let request = files::GetManifestRequest {
+            ticket: ticket.clone(),
+            version,
+            first_index: indices.start,
+            limit: Some(indices.end - indices.start),
+            with_fragments: false,
+        };
         self.control.ask(CallSpec::any("get manifest", &peer.group), PATIENCE, &request).await
     }
 }

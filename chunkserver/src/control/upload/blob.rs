@@ -38,14 +38,8 @@ impl Blob {
     }
 
     async fn manifest_at(&self, source: &Peer, indices: Range<u32>) -> Result<files::GetManifestReply, RpcError> {
-        let request = files::GetManifestRequest {
-            ticket: self.ticket.clone(),
-            version: self.version,
-            first_index: indices.start,
-            limit: Some(indices.end - indices.start),
-            with_fragments: false,
-        };
-        let page = self.links.peers.manifest(source, request).await.map_err(|error| source.read_error(error))?;
+        let page = self.links.peers.manifest(source, &self.ticket, self.version, indices).await;
+        let page = page.map_err(|error| source.read_error(error))?;
         if page.size != self.size || page.digest != self.digest || !page.chunk_bytes.is_power_of_two() {
             return Err(source.read_error("its manifest describes other content"));
         }
