@@ -69,8 +69,8 @@ pub(crate) fn register_replicas(
     })
 }
 
-/// `stores` returns the status of each store.
-pub(crate) fn register_stores(
+/// Registers the metrics of whole stores. `stores` returns each store's status if this node leads the cluster.
+pub fn register_stores(
     registry: &Registry,
     stores: impl Fn() -> Vec<StoreStatus> + Send + Sync + 'static,
 ) -> Result<(), PrometheusError> {

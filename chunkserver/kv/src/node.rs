@@ -11,7 +11,7 @@ use consensus::HostedGroups;
 use parking_lot::{Mutex, RwLock};
 use proto::control::GroupClient;
 use proto::kv::WriteSessions;
-use proto::kv::v1::{StoreDefinition, StoreStatus};
+use proto::kv::v1::StoreDefinition;
 use proto::kv_log::v1::ShardPlacement;
 use proto::nodes::v1::{KvDirectory, KvReport, KvStoredReplica};
 use raft_server::backup::exports::Exports;
@@ -85,7 +85,7 @@ pub struct Node {
     pub(crate) unplaced: Mutex<Vec<KvStoredReplica>>,
     /// Guards the latest routing hints from the cluster's leader.
     pub(crate) directory: RwLock<KvDirectory>,
-    resp_address: Mutex<String>,
+    pub(crate) resp_address: Mutex<String>,
     /// Whether the cluster's leader is moving the replicas off this node.
     pub(crate) is_draining: watch::Sender<bool>,
     /// Triggered by the first step of the shutdown.
@@ -154,14 +154,6 @@ impl Node {
         Ok(node)
     }
 
-    /// Registers the metrics of whole stores. `stores` returns each store's status if this node leads the cluster.
-    pub fn register_stores(
-        &self,
-        stores: impl Fn() -> Vec<StoreStatus> + Send + Sync + 'static,
-    ) -> Result<(), PrometheusError> {
-        metrics::register_stores(&self.seams.metrics, stores)
-    }
-
     /// The report for the node's heartbeat; `None` while the node knows of no store.
     pub fn report(&self) -> Option<KvReport> {
         let stores = self.stores.read();
@@ -196,10 +188,6 @@ impl Node {
 
     pub(crate) fn role(&self) -> Role {
         Role::Chunkserver(self.cluster.name().to_owned())
-    }
-
-    pub(crate) fn set_resp_address(&self, address: String) {
-        *self.resp_address.lock() = address;
     }
 
     /// The node that probably leads `shard`. A local replica knows this sooner than the cluster's leader does.

@@ -51,7 +51,7 @@ pub(super) fn create(
         identity_dir: config.identity_dir.clone(),
     })?;
     let cluster = Arc::clone(cluster);
-    node.register_stores(move || {
+    kv::metrics::register_stores(&seams.metrics, move || {
         cluster.require_leadership().map(|it| it.last_status.lock().stores.clone()).unwrap_or_default()
     })?;
     Ok(node)

@@ -138,7 +138,7 @@ async fn listen(node: &Node) -> Result<(Box<dyn Listen>, Option<PublicCertificat
         bound.clone()
     };
     tracing::info!(address = announced, tls = config.tls, "serving the Redis protocol");
-    node.set_resp_address(announced);
+    *node.resp_address.lock() = announced;
     Ok((listener, certificate))
 }
 
