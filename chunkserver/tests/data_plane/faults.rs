@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use common::error::Kind;
-use common::ids::NodeId;
+use common::ids::{Digest, NodeId};
 use dbfs_tests::eventually;
 use proto::bulk::blocks;
-use proto::bulk::dial::Deadlines;
+use proto::bulk::dial::{Connection, Deadlines};
 use proto::bulk::error::Error;
 use proto::bulk::frame::DATA_BYTES_MAX;
-use proto::bulk::message::PutBegin;
+use proto::bulk::message::{Failure, PutBegin};
 
 use super::cluster;
-use super::harness::{Cluster, attempt_id, content, digest, get, put};
+use super::harness::{Cluster, attempt_id, content, digest, get, put, send_frame, start_partial_put};
 
 async fn is_stored(cluster: &Cluster, node: usize, attempt: u64) -> bool {
     let request = cluster.get_request(node, attempt, 0, 1);
@@ -25,24 +25,33 @@ async fn is_stored(cluster: &Cluster, node: usize, attempt: u64) -> bool {
     }
 }
 
+/// Puts `data` with the checksums of `intact`, and with `digest`. Returns the node's refusal.
+async fn put_corrupt(
+    connection: &mut Connection,
+    begin: &PutBegin,
+    intact: &[u8],
+    data: &[u8],
+    digest: Digest,
+) -> Failure {
+    let mut sending = connection.put(begin).unwrap();
+    let error = match sending.send(data, &blocks::checksums(begin.attempt, 0, intact)).await {
+        Ok(()) => sending.finish(digest).await.unwrap_err(),
+        Err(error) => error,
+    };
+    let Error::Failed(failure) = error else { panic!("{error}") };
+    failure
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn block_corrupted_in_transit_is_refused() {
     let cluster = cluster(2).await;
     for (attempt, hint) in [(1, None), (2, Some(200_000))] {
         let sent = content(200_000, attempt);
-        let sums = blocks::checksums(attempt_id(attempt), 0, &sent);
         let mut changed = sent.to_vec();
         changed[70_000] ^= 1;
         let mut connection = cluster.connect(0).await;
-        let mut sending = connection.put(&cluster.put_request(attempt, hint)).unwrap();
-        let outcome = match sending.send(&changed, &sums).await {
-            Ok(()) => sending.finish(digest(&sent)).await.map(drop),
-            Err(error) => Err(error),
-        };
-        let error = outcome.unwrap_err();
-        let Error::Failed(failure) = &error else {
-            panic!("{error}");
-        };
+        let begin = cluster.put_request(attempt, hint);
+        let failure = put_corrupt(&mut connection, &begin, &sent, &changed, digest(&sent)).await;
         assert_eq!((failure.kind, failure.block), (Kind::Corrupt, Some(1)));
         assert!(connection.is_reusable());
         for node in [0, 1] {
@@ -58,19 +67,10 @@ async fn delegate_refuses_a_corrupt_block_from_the_primary() {
     let mut connection = cluster.connect_as(cluster.node_tls(1), 1, 1).await;
     for (attempt, hint) in [(1, None), (2, Some(200_000))] {
         let sent = content(200_000, attempt);
-        let sums = blocks::checksums(attempt_id(attempt), 0, &sent);
         let mut changed = sent.to_vec();
         changed[150_000] ^= 4;
-        let good = cluster.put_request(attempt, hint);
-        let begin = PutBegin { grant: good.delegate_grant, delegate_grant: Vec::new(), ..good };
-        let mut sending = connection.put(&begin).unwrap();
-        let outcome = match sending.send(&changed, &sums).await {
-            Ok(()) => sending.finish(digest(&changed)).await.map(drop),
-            Err(error) => Err(error),
-        };
-        let Error::Failed(failure) = outcome.unwrap_err() else {
-            panic!("expected `Error::Failed` from the delegate");
-        };
+        let begin = cluster.delegate_request(attempt, hint);
+        let failure = put_corrupt(&mut connection, &begin, &sent, &changed, digest(&changed)).await;
         assert_eq!((failure.kind, failure.block), (Kind::Corrupt, Some(2)));
         assert_eq!(failure.node, NodeId::new(2));
         assert!(!is_stored(&cluster, 1, attempt).await);
@@ -90,21 +90,6 @@ async fn blocks_of_another_attempt_are_refused() {
     assert_eq!(error.kind(), Kind::Corrupt);
 }
 
-/// Sends `megabytes` of attempt 1 and leaves the put open.
-async fn start_partial_put<'c>(
-    connection: &'c mut proto::bulk::dial::Connection,
-    begin: &PutBegin,
-    megabytes: u32,
-) -> proto::bulk::put::Put<'c> {
-    let mut sending = connection.put(begin).unwrap();
-    for number in 0..megabytes {
-        let data = content(DATA_BYTES_MAX, u64::from(number));
-        let sums = blocks::checksums(begin.attempt, number * 16, &data);
-        sending.send(&data, &sums).await.unwrap();
-    }
-    sending
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn put_error_identifies_the_failed_delegate() {
     let cluster = cluster(2).await;
@@ -115,15 +100,13 @@ async fn put_error_identifies_the_failed_delegate() {
         .await;
     cluster.nodes[1].serving.abort();
     cluster.nodes[1].shutdown.trigger();
-    let mut block = 32;
+    let mut frame = 2;
     let error = loop {
-        let data = content(DATA_BYTES_MAX, 9);
-        let sums = blocks::checksums(begin.attempt, block, &data);
-        block += 16;
-        if let Err(error) = sending.send(&data, &sums).await {
+        if let Err(error) = send_frame(&mut sending, &begin, frame).await {
             break error;
         }
-        assert!(block < 16 * 64, "the failure is noticed while sending");
+        frame += 1;
+        assert!(frame < 64, "the failure is noticed while sending");
     };
     assert_eq!(error.node(), NodeId::new(2), "{error}");
     assert!(error.kind().is_passing(), "{error}");
@@ -175,8 +158,7 @@ async fn disconnected_or_aborted_put_frees_its_resources() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reader_disconnect_stops_the_get() {
     let cluster = cluster(1).await;
-    let sent = content(32 << 20, 1);
-    put(&mut cluster.connect(0).await, &cluster.put_request_at(0, None, 1, None), &sent).await.unwrap();
+    let sent = cluster.store_one_copy(32 << 20).await;
     let mut connection = cluster.connect(0).await;
     let request = cluster.get_request(0, 1, 0, sent.len() as u64);
     let mut reading = connection.get(&request).await.unwrap();

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,8 +27,11 @@ use proto::bulk::blocks;
 use proto::bulk::dial::{Connection, Dialer, Target};
 use proto::bulk::error::Error;
 use proto::bulk::frame::DATA_BYTES_MAX;
+use proto::bulk::get::Get;
 use proto::bulk::grant::{DataPlaneKey, DataPlaneKeys, Grant, Operation};
 use proto::bulk::message::{GetRequest, PutBegin};
+use proto::bulk::pipeline::SmallPut;
+use proto::bulk::put::Put;
 use proto::bulk::receipt::Receipt;
 use proto::registry::v1::TicketRules;
 use proto::ticket::Principal;
@@ -94,11 +96,13 @@ impl Cluster {
     /// Starts `count` nodes, numbered from 1, each with an empty store.
     pub(crate) async fn start(count: u64, settings: DataPlaneSettings) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let clock = Clock::real();
         let mut stores = Vec::new();
         for number in 1..=count {
             let path = directory.path().join(format!("n{number}/chunks-{number}"));
-            stores.push(open_store(&path, NodeId::new(number), &clock).await);
+            let directories = vec![DirectoryConfig { path, capacity_bytes: None }];
+            let config = StoreConfig { directories, ..StoreConfig::default() };
+            let owner = chunkstore::disk_identity::Identity { cluster: CLUSTER_ID, node: NodeId::new(number) };
+            stores.push(Store::open(&config, owner, Clock::real(), Random::system()).await.unwrap().0);
         }
         Self::from_stores(directory, stores, settings).await
     }
@@ -214,6 +218,13 @@ impl Cluster {
         dialer.unwrap().connect(&self.nodes[node].target()).await.unwrap()
     }
 
+    /// Stores `length` bytes as attempt 1, only on node 0, and returns them.
+    pub(crate) async fn store_one_copy(&self, length: usize) -> Bytes {
+        let sent = content(length, 1);
+        put(&mut self.connect(0).await, &self.put_request_at(0, None, 1, None), &sent).await.unwrap();
+        sent
+    }
+
     /// Whether no node holds memory for a transfer.
     pub(crate) fn is_idle(&self) -> bool {
         self.nodes.iter().all(|node| node.counters().in_flight_bytes.get() == 0)
@@ -275,14 +286,20 @@ impl Cluster {
         }
     }
 
+    /// The request that node 0, as primary, would send to node 1.
+    pub(crate) fn delegate_request(&self, attempt: u64, length_hint: Option<u64>) -> PutBegin {
+        let begin = self.put_request(attempt, length_hint);
+        PutBegin { grant: begin.delegate_grant, delegate_grant: Vec::new(), ..begin }
+    }
+
     pub(crate) fn get_request(&self, node: usize, attempt: u64, offset: u64, length: u64) -> GetRequest {
-        GetRequest {
-            grant: self.grant(node, attempt, Operation::Read).seal(&self.key),
-            attempt: attempt_id(attempt),
-            offset,
-            length,
-            trace: None,
-        }
+        let grant = self.grant(node, attempt, Operation::Read).seal(&self.key);
+        GetRequest { grant, attempt: attempt_id(attempt), offset, length, trace: None }
+    }
+
+    /// A request for the first `length` bytes of attempt 1, whatever `grant` permits.
+    pub(crate) fn get_request_with(&self, grant: Grant, length: u64) -> GetRequest {
+        GetRequest { grant: grant.seal(&self.key), ..self.get_request(0, 1, 0, length) }
     }
 }
 
@@ -321,6 +338,38 @@ pub(crate) async fn put(connection: &mut Connection, begin: &PutBegin, content: 
     put.finish(digest(content)).await
 }
 
+pub(crate) fn small_put(begin: PutBegin, data: Bytes) -> SmallPut {
+    SmallPut { checksums: blocks::checksums(begin.attempt, 0, &data), digest: digest(&data), begin, data }
+}
+
+/// Sends the full frame `number` of the put that `begin` has begun.
+pub(crate) async fn send_frame(sending: &mut Put<'_>, begin: &PutBegin, number: u32) -> Result<(), Error> {
+    static DATA: LazyLock<Bytes> = LazyLock::new(|| content(DATA_BYTES_MAX, 1));
+    let sums = blocks::checksums(begin.attempt, number * 16, &DATA);
+    sending.send(&DATA, &sums).await
+}
+
+/// Sends `frames` full frames and leaves the put open.
+pub(crate) async fn start_partial_put<'c>(connection: &'c mut Connection, begin: &PutBegin, frames: u32) -> Put<'c> {
+    let mut sending = connection.put(begin).unwrap();
+    for number in 0..frames {
+        send_frame(&mut sending, begin, number).await.unwrap();
+    }
+    sending
+}
+
+/// Continues a get that must not complete, and pauses after each frame.
+pub(crate) async fn read_until_error(reading: &mut Get<&mut Connection>, pause: Duration) -> Error {
+    let mut buffer = vec![0; DATA_BYTES_MAX];
+    loop {
+        match reading.next(&mut buffer).await {
+            Ok(received) => assert!(received.is_some(), "the get completed"),
+            Err(error) => return error,
+        }
+        Clock::real().sleep(pause).await;
+    }
+}
+
 /// Reads a range and trims the blocks to it.
 pub(crate) async fn get(connection: &mut Connection, request: &GetRequest) -> Result<Vec<u8>, Error> {
     let mut get = connection.get(request).await?;
@@ -333,12 +382,4 @@ pub(crate) async fn get(connection: &mut Connection, request: &GetRequest) -> Re
     }
     let skip = (request.offset - begins.unwrap_or_default()) as usize;
     Ok(found[skip..skip + request.length as usize].to_vec())
-}
-
-async fn open_store(path: &Path, node: NodeId, clock: &Clock) -> Store {
-    let directory = DirectoryConfig { path: path.to_owned(), capacity_bytes: None };
-    let config = StoreConfig { directories: vec![directory], ..StoreConfig::default() };
-    let owner = chunkstore::disk_identity::Identity { cluster: CLUSTER_ID, node };
-    let opened = Store::open(&config, owner, clock.clone(), Random::system()).await;
-    opened.unwrap().0
 }

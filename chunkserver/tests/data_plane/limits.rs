@@ -10,14 +10,14 @@ use dbfs_chunkserver::data_plane::server::settings::DataPlaneSettings;
 use dbfs_tests::eventually;
 use proto::bulk::blocks;
 use proto::bulk::error::Error;
-use proto::bulk::frame::{DATA_BYTES_MAX, FrameType, HEADER_BYTES, RequestNumber};
+use proto::bulk::frame::{FrameType, HEADER_BYTES, RequestNumber};
 use proto::bulk::handshake;
 use proto::bulk::message::{Failure, Goodbye, Hello};
 use proto::bulk::pool::{Limits, Pool};
 use proto::bulk::transport::{FrameReader, FrameWriter};
 use tokio::io::AsyncWriteExt;
 
-use super::harness::{CLUSTER, CLUSTER_ID, Cluster, attempt_id, content, get, put};
+use super::harness::{CLUSTER, CLUSTER_ID, Cluster, attempt_id, content, get, put, send_frame, start_partial_put};
 use super::{cluster, cluster_with};
 
 /// The timeout under test. All others keep their defaults.
@@ -40,14 +40,11 @@ async fn writes_beyond_the_memory_limit_are_refused_as_busy() {
         let mut connection = cluster.connect(0).await;
         let begin = cluster.put_request(attempt, None);
         let mut sending = connection.put(&begin).unwrap();
-        let data = content(DATA_BYTES_MAX, attempt);
-        let sums = blocks::checksums(begin.attempt, 0, &data);
-        let mut outcome = sending.send(&data, &sums).await;
+        let mut outcome = Ok(());
         // An admitted put reads every frame. A waiting put reads none, so `send` stalls until the put is refused.
-        for number in 1..FRAMES {
+        for number in 0..FRAMES {
             if outcome.is_ok() {
-                let sums = blocks::checksums(begin.attempt, number * 16, &data);
-                outcome = sending.send(&data, &sums).await;
+                outcome = send_frame(&mut sending, &begin, number).await;
             }
         }
         match outcome {
@@ -85,15 +82,11 @@ async fn silent_client_is_disconnected() {
     let counters = cluster.nodes[0].counters();
     let mut connection = cluster.connect(0).await;
     let begin = cluster.put_request(1, None);
-    let mut sending = connection.put(&begin).unwrap();
-    let data = content(DATA_BYTES_MAX, 1);
-    let sums = blocks::checksums(begin.attempt, 0, &data);
-    sending.send(&data, &sums).await.unwrap();
+    let mut sending = start_partial_put(&mut connection, &begin, 1).await;
     eventually("the put has begun", async || counters.received_bytes.get() > 0).await;
     eventually("the stalled put is cancelled", async || counters.in_flight_bytes.get() == 0).await;
-    let sums = blocks::checksums(begin.attempt, 16, &data);
     let error = loop {
-        if let Err(error) = sending.send(&data, &sums).await {
+        if let Err(error) = send_frame(&mut sending, &begin, 1).await {
             break error;
         }
     };
@@ -114,9 +107,7 @@ async fn silent_client_is_disconnected() {
 async fn stalled_reader_is_disconnected() {
     let cluster =
         cluster_with(1, DataPlaneSettings { progress_timeout: TIMEOUT, ..DataPlaneSettings::default() }).await;
-    let sent = content(32 << 20, 1);
-    let begin = cluster.put_request_at(0, None, 1, None);
-    put(&mut cluster.connect(0).await, &begin, &sent).await.unwrap();
+    let sent = cluster.store_one_copy(32 << 20).await;
     let mut connection = cluster.connect(0).await;
     let request = cluster.get_request(0, 1, 0, sent.len() as u64);
     let reading = connection.get(&request).await.unwrap();
@@ -255,9 +246,7 @@ async fn cancelled_get_stops_sending() {
     // The second get is served once the first has ended.
     let settings = DataPlaneSettings { gets_in_flight_max: 1, ..DataPlaneSettings::default() };
     let cluster = cluster_with(1, settings).await;
-    let sent = content(32 << 20, 1);
-    let begin = cluster.put_request_at(0, None, 1, None);
-    put(&mut cluster.connect(0).await, &begin, &sent).await.unwrap();
+    let sent = cluster.store_one_copy(32 << 20).await;
     let (mut reader, mut writer) = connect_raw(&cluster).await;
     let (first, second) = (RequestNumber::new(1), RequestNumber::new(2));
     writer.control(first, &cluster.get_request(0, 1, 0, sent.len() as u64));
@@ -310,16 +299,13 @@ async fn an_old_connection_takes_no_new_requests() {
     let settings = DataPlaneSettings { connection_age_max: Span::millis(200), ..DataPlaneSettings::default() };
     let cluster = cluster_with(1, settings).await;
     let mut old = cluster.connect(0).await;
-    let refused = async {
-        for number in 1.. {
-            let begin = cluster.put_request_at(0, None, number, None);
-            if let Err(error) = put(&mut old, &begin, &content(1000, number)).await {
-                return error;
-            }
+    let mut number = 1;
+    let error = loop {
+        match put(&mut old, &cluster.put_request_at(0, None, number, None), &content(1000, number)).await {
+            Ok(_) => number += 1,
+            Err(error) => break error,
         }
-        unreachable!("the connection never reached its maximum age")
     };
-    let error = refused.await;
     let Error::Refused { goodbye, .. } = &error else { panic!("{error}") };
     assert_eq!((goodbye.kind, goodbye.code.as_str()), (Kind::Retry, "E_OLD_CONNECTION"));
     // A pool replaces a connection before it gets too old, and lets the requests on the old connection finish.

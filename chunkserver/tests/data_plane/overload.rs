@@ -16,10 +16,10 @@ use proto::bulk::dial::{Connection, Deadlines};
 use proto::bulk::error::Error;
 use proto::bulk::frame::{DATA_BYTES_MAX, RequestNumber};
 use proto::bulk::grant::Operation;
-use proto::bulk::message::{Failure, GetRequest};
+use proto::bulk::message::{Failure, GetRequest, PutBegin};
 
 use super::cluster_with;
-use super::harness::{Cluster, attempt_id, content, digest, get, put};
+use super::harness::{Cluster, content, digest, get, put, read_until_error, send_frame, start_partial_put};
 use super::limits::connect_raw;
 
 fn low_memory_settings() -> DataPlaneSettings {
@@ -109,9 +109,7 @@ async fn user_at_the_memory_limit_does_not_delay_forwarded_puts_of_others() {
     let (primary, delegate) = (&cluster.nodes[0], &cluster.nodes[1]);
     let mut large = cluster.connect(2).await;
     let begin = cluster.put_request_at(2, Some(1), 1, None);
-    let data = content(DATA_BYTES_MAX, 1);
-    let mut holding = large.put(&begin).unwrap();
-    holding.send(&data, &blocks::checksums(attempt_id(1), 0, &data)).await.unwrap();
+    let holding = start_partial_put(&mut large, &begin, 1).await;
     let received = || delegate.counters().received_bytes.get();
     eventually("the delegate receives the frame", async || received() >= DATA_BYTES_MAX as u64).await;
 
@@ -135,31 +133,31 @@ async fn user_at_the_memory_limit_does_not_delay_forwarded_puts_of_others() {
 
 /// Starts puts that reserve all memory for clients and then send nothing more.
 async fn exhaust_client_memory(cluster: &Cluster) -> Vec<Connection> {
+    start_stalled_puts(cluster, [1, 2].map(|attempt| cluster.put_request(attempt, None))).await
+}
+
+/// Starts two puts that send one frame and then nothing more.
+async fn start_stalled_puts(cluster: &Cluster, puts: [PutBegin; 2]) -> Vec<Connection> {
     let mut held = Vec::new();
-    for attempt in 1..=2 {
+    for begin in &puts {
         let mut connection = cluster.connect(0).await;
-        let begin = cluster.put_request(attempt, None);
-        let data = content(DATA_BYTES_MAX, attempt);
-        let sums = blocks::checksums(attempt_id(attempt), 0, &data);
-        let mut sending = connection.put(&begin).unwrap();
-        sending.send(&data, &sums).await.unwrap();
+        start_partial_put(&mut connection, begin, 1).await;
         held.push(connection);
     }
-    eventually("both puts are in progress", async || {
-        cluster.nodes[0].counters().received_bytes.get() >= 2 * DATA_BYTES_MAX as u64
-    })
-    .await;
+    let received = || cluster.nodes[0].counters().received_bytes.get();
+    eventually("both puts are in progress", async || received() >= 2 * DATA_BYTES_MAX as u64).await;
     held
 }
 
-/// Starts a put of `principal` that sends one frame and then nothing more.
-async fn start_stalled_put(cluster: &Cluster, principal: u64, attempt: u64) -> Connection {
-    let mut connection = cluster.connect(0).await;
-    let begin = cluster.put_request_as(UserId::new(principal), 0, None, attempt, None);
-    let data = content(DATA_BYTES_MAX, attempt);
-    let mut sending = connection.put(&begin).unwrap();
-    sending.send(&data, &blocks::checksums(begin.attempt, 0, &data)).await.unwrap();
-    connection
+/// Starts `count` gets of user 7 that are never read.
+async fn start_stalled_gets(cluster: &Cluster, count: usize, length: usize) -> Vec<Connection> {
+    let mut stuck = Vec::new();
+    for _ in 0..count {
+        let mut connection = cluster.connect(0).await;
+        drop(connection.get(&get_request_as(cluster, 7, length as u64)).await.unwrap());
+        stuck.push(connection);
+    }
+    stuck
 }
 
 /// Two users hold all memory and would keep it for an hour. A third user is served anyway.
@@ -173,11 +171,9 @@ async fn stalled_writer_is_evicted_for_a_waiting_one() {
         ..low_memory_settings()
     };
     let cluster = cluster_with(1, settings).await;
-    let _held = [start_stalled_put(&cluster, 7, 1).await, start_stalled_put(&cluster, 8, 2).await];
-    let received = || cluster.nodes[0].counters().received_bytes.get();
-    eventually("both puts are in progress", async || received() >= 2 * DATA_BYTES_MAX as u64).await;
-    let begin = cluster.put_request_as(UserId::new(9), 0, None, 3, None);
-    put(&mut cluster.connect(0).await, &begin, &content(1000, 3)).await.unwrap();
+    let begin = |user, attempt| cluster.put_request_as(UserId::new(user), 0, None, attempt, None);
+    let _held = start_stalled_puts(&cluster, [begin(7, 1), begin(8, 2)]).await;
+    put(&mut cluster.connect(0).await, &begin(9, 3), &content(1000, 3)).await.unwrap();
     assert_eq!(cluster.nodes[0].counters().slow_peers_ended.get(), 1, "evicting one slow peer is enough");
 }
 
@@ -186,14 +182,8 @@ async fn stalled_writer_is_evicted_for_a_waiting_one() {
 async fn stalled_readers_do_not_starve_others_of_memory() {
     let settings = DataPlaneSettings { progress_timeout: Span::seconds(3600), ..DataPlaneSettings::default() };
     let cluster = cluster_with(1, settings).await;
-    let sent = content(48 << 20, 1);
-    put(&mut cluster.connect(0).await, &cluster.put_request_at(0, None, 1, None), &sent).await.unwrap();
-    let mut stuck = Vec::new();
-    for _ in 0..60 {
-        let mut connection = cluster.connect(0).await;
-        drop(connection.get(&get_request_as(&cluster, 7, sent.len() as u64)).await.unwrap());
-        stuck.push(connection);
-    }
+    let sent = cluster.store_one_copy(48 << 20).await;
+    let _stuck = start_stalled_gets(&cluster, 60, sent.len()).await;
     let sent_bytes = || cluster.nodes[0].counters().sent_bytes.get();
     eventually("the stalled readers are served", async || sent_bytes() > 60 << 20).await;
     // Wait until the node stops sending, because memory may still become free until then.
@@ -209,7 +199,14 @@ async fn stalled_readers_do_not_starve_others_of_memory() {
 fn get_request_as(cluster: &Cluster, principal: u64, length: u64) -> GetRequest {
     let mut grant = cluster.grant(0, 1, Operation::Read);
     grant.principal.user = UserId::new(principal);
-    GetRequest { grant: grant.seal(&cluster.key), ..cluster.get_request(0, 1, 0, length) }
+    cluster.get_request_with(grant, length)
+}
+
+/// Opens a connection, and reads one byte over it as `principal`.
+async fn connect_and_read(cluster: &Cluster, principal: u64) -> Connection {
+    let mut connection = cluster.connect(0).await;
+    get(&mut connection, &get_request_as(cluster, principal, 1)).await.unwrap();
+    connection
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -220,17 +217,8 @@ async fn one_user_cannot_take_all_read_slots() {
         ..low_memory_settings()
     };
     let cluster = cluster_with(1, settings).await;
-    let sent = content(32 << 20, 1);
-    let begin = cluster.put_request_at(0, None, 1, None);
-    put(&mut cluster.connect(0).await, &begin, &sent).await.unwrap();
-    // Readers that do not read.
-    let mut stuck = Vec::new();
-    for _ in 0..3 {
-        let mut connection = cluster.connect(0).await;
-        let request = get_request_as(&cluster, 7, sent.len() as u64);
-        drop(connection.get(&request).await.unwrap());
-        stuck.push(connection);
-    }
+    let sent = cluster.store_one_copy(32 << 20).await;
+    let _stuck = start_stalled_gets(&cluster, 3, sent.len()).await;
     let counters = cluster.nodes[0].counters();
     eventually("the stalled readers are served", async || counters.sent_bytes.get() > 3 << 20).await;
     let mut connection = cluster.connect(0).await;
@@ -250,10 +238,7 @@ async fn with_connections(count_max: u32) -> Cluster {
         ..DataPlaneSettings::default()
     };
     let cluster = cluster_with(1, settings).await;
-    let mut connection = cluster.connect(0).await;
-    let begin = cluster.put_request_at(0, None, 1, None);
-    put(&mut connection, &begin, b"x").await.unwrap();
-    drop(connection);
+    cluster.store_one_copy(1).await;
     let counters = cluster.nodes[0].counters();
     eventually("no connection is left", async || counters.connections.get() == 0).await;
     cluster
@@ -264,21 +249,15 @@ async fn one_user_does_not_take_all_connections() {
     let cluster = with_connections(4).await;
     let mut held = Vec::new();
     for _ in 0..3 {
-        let mut connection = cluster.connect(0).await;
-        get(&mut connection, &get_request_as(&cluster, 7, 1)).await.unwrap();
-        held.push(connection);
+        held.push(connect_and_read(&cluster, 7).await);
     }
-    let mut begin = cluster.put_request_at(0, None, 2, None);
-    let mut grant = cluster.grant(0, 2, Operation::WritePrimary { delegate: None });
-    grant.principal.user = UserId::new(7);
-    begin.grant = grant.seal(&cluster.key);
+    let begin = cluster.put_request_as(UserId::new(7), 0, None, 2, None);
     // Open the connections one at a time, because there is only one slot for a connection without a grant.
     let mut reading = cluster.connect(0).await;
     let read = get(&mut reading, &get_request_as(&cluster, 7, 1)).await.unwrap_err();
     let mut writing = cluster.connect(0).await;
     let written = put(&mut writing, &begin, b"y").await.unwrap_err();
-    let refused = [read, written];
-    for error in refused {
+    for error in [read, written] {
         let Error::Refused { goodbye, .. } = error else {
             panic!("{error}");
         };
@@ -287,18 +266,15 @@ async fn one_user_does_not_take_all_connections() {
     }
     assert!(!reading.is_reusable() && !writing.is_reusable(), "refused connections must not be reusable");
     // A second user gets the last slot. A third user evicts a connection of the user who has the most.
-    let mut other = cluster.connect(0).await;
-    get(&mut other, &get_request_as(&cluster, 8, 1)).await.unwrap();
+    let mut other = connect_and_read(&cluster, 8).await;
     assert!(held.iter_mut().all(Connection::is_reusable));
-    let mut third = cluster.connect(0).await;
-    get(&mut third, &get_request_as(&cluster, 9, 1)).await.unwrap();
+    let third = connect_and_read(&cluster, 9).await;
     eventually("the first connection is evicted", async || !held[0].is_reusable()).await;
     assert!(held[1].is_reusable() && held[2].is_reusable() && other.is_reusable());
     // Once a connection of the first user ends, the user may open another one.
     drop((held.pop(), third));
     eventually("two connections close", async || cluster.nodes[0].counters().connections.get() == 2).await;
-    let mut further = cluster.connect(0).await;
-    get(&mut further, &get_request_as(&cluster, 7, 1)).await.unwrap();
+    connect_and_read(&cluster, 7).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -307,15 +283,12 @@ async fn connections_without_a_grant_are_evicted_for_authenticated_ones() {
     let mut silent = cluster.connect(0).await;
     // A client that requests a chunk for which its grant is not valid, and never reads.
     let (_reader, mut writer) = connect_raw(&cluster).await;
-    let mut foreign = get_request_as(&cluster, 9, 1);
-    foreign.grant = cluster.grant(0, 5, Operation::Read).seal(&cluster.key);
+    let foreign = cluster.get_request_with(cluster.grant(0, 5, Operation::Read), 1);
     writer.control(RequestNumber::new(1), &foreign);
     writer.flush().await.unwrap();
     let mut connections = Vec::new();
     for principal in 7..10 {
-        let mut connection = cluster.connect(0).await;
-        get(&mut connection, &get_request_as(&cluster, principal, 1)).await.unwrap();
-        connections.push(connection);
+        connections.push(connect_and_read(&cluster, principal).await);
     }
     eventually("the silent connection is evicted", async || !silent.is_reusable()).await;
     // Now every connection has presented a valid grant, so none is evicted.
@@ -345,8 +318,7 @@ async fn connection_that_never_reads_is_evicted() {
             break;
         }
     }
-    let mut connection = cluster.connect(0).await;
-    get(&mut connection, &get_request_as(&cluster, 7, 1)).await.unwrap();
+    connect_and_read(&cluster, 7).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -362,14 +334,12 @@ async fn transfer_below_the_minimum_rate_is_aborted() {
     // Each frame arrives soon enough not to count as a stall, but the transfer as a whole is too slow.
     let mut connection = cluster.connect(0).await;
     let mut sending = connection.put(&begin).unwrap();
-    let mut block = 0;
+    let mut frame = 0;
     let error = loop {
-        let data = sent.slice(..DATA_BYTES_MAX);
-        let sums = blocks::checksums(begin.attempt, block, &data);
-        block += sums.len() as u32;
-        if let Err(error) = sending.send(&data, &sums).await {
+        if let Err(error) = send_frame(&mut sending, &begin, frame).await {
             break error;
         }
+        frame += 1;
         cluster.clock.sleep(Duration::from_millis(100)).await;
     };
     assert!(error.to_string().contains("slow"), "{error}");
@@ -378,14 +348,7 @@ async fn transfer_below_the_minimum_rate_is_aborted() {
     let request = cluster.get_request(0, 3, 0, sent.len() as u64);
     let mut connection = cluster.connect(0).await;
     let mut reading = connection.get(&request).await.unwrap();
-    let mut buffer = vec![0; DATA_BYTES_MAX];
-    let error = loop {
-        match reading.next(&mut buffer).await {
-            Ok(received) => assert!(received.is_some(), "the get completed although the reader was too slow"),
-            Err(error) => break error,
-        }
-        cluster.clock.sleep(Duration::from_millis(100)).await;
-    };
+    let error = read_until_error(&mut reading, Duration::from_millis(100)).await;
     assert!(error.to_string().contains("slow"), "{error}");
     // A small put whose data never arrives, on a connection that is not silent.
     let (mut reader, mut writer) = connect_raw(&cluster).await;

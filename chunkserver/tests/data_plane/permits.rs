@@ -5,16 +5,16 @@ use std::time::Duration;
 use common::error::Kind;
 use common::ids::{ClusterId, Epoch, KeyId, NodeId};
 use common::time::{ClusterTime, Instant};
-use dbfs_chunkserver::node::HeartbeatUpdate;
+use dbfs_chunkserver::node::{HeartbeatUpdate, NodeContext};
 use dbfs_tests::eventually;
 use proto::bulk::dial::{Dialer, Target};
 use proto::bulk::error::Error;
 use proto::bulk::grant::{DataPlaneKey, Operation};
-use proto::bulk::message::{GetRequest, PutBegin};
+use proto::bulk::message::PutBegin;
 use proto::registry::v1::{Revocation, TicketRules};
 
 use super::cluster;
-use super::harness::{CLUSTER, CLUSTER_ID, Cluster, Node, attempt_id, content, get, put};
+use super::harness::{CLUSTER, CLUSTER_ID, Cluster, Node, attempt_id, content, get, put, read_until_error};
 
 async fn refused_put(cluster: &Cluster, begin: &PutBegin) -> (Kind, NodeId) {
     let mut connection = cluster.connect(0).await;
@@ -115,9 +115,7 @@ async fn a_get_needs_its_own_grant() {
     ];
     cases.extend(others.map(|operation| (cluster.grant(0, 1, operation), Kind::Denied)));
     for (grant, kind) in cases {
-        let mut request = good.clone();
-        request.grant = grant.seal(&cluster.key);
-        let error = get(&mut connection, &request).await.unwrap_err();
+        let error = get(&mut connection, &cluster.get_request_with(grant, 1000)).await.unwrap_err();
         assert_eq!(error.kind(), kind, "{grant:?}");
     }
     // The grant is valid, but this node does not store the chunk.
@@ -134,8 +132,7 @@ async fn copy_grant_is_valid_only_for_its_peer_node() {
     for (node, permitted) in [(2, true), (3, false)] {
         let mut connection = cluster.connect_as(cluster.node_tls(2), node, 0).await;
         let copy = Operation::Copy { peer: NodeId::new(2) };
-        let mut request = cluster.get_request(0, 1, 0, 1000);
-        request.grant = cluster.grant(0, 1, copy).seal(&cluster.key);
+        let request = cluster.get_request_with(cluster.grant(0, 1, copy), 1000);
         assert_eq!(get(&mut connection, &request).await.is_ok(), permitted);
     }
 }
@@ -145,8 +142,7 @@ async fn copy_grant_is_valid_only_for_its_peer_node() {
 async fn delegate_grant_is_accepted_only_from_the_primary() {
     let cluster = cluster(2).await;
     let of_a_node = cluster.node_tls(1);
-    let good = cluster.put_request(1, None);
-    let begin = PutBegin { grant: good.delegate_grant, delegate_grant: Vec::new(), ..good };
+    let begin = cluster.delegate_request(1, None);
     // Without a certificate, any client could claim to be node 1.
     let of_another = cluster.node_tls(2);
     let callers =
@@ -166,12 +162,17 @@ async fn a_node_is_recognised_on_a_connection_that_began_before_it_was_known() {
     let primary = NodeId::new(1);
     let key = cluster.node_keys.lock().remove(&primary).unwrap();
     let mut connection = cluster.connect_as(cluster.node_tls(1), 1, 1).await;
-    let good = cluster.put_request(1, None);
-    let begin = PutBegin { grant: good.delegate_grant, delegate_grant: Vec::new(), ..good };
+    let begin = cluster.delegate_request(1, None);
     let refused = put(&mut connection, &begin, &content(1000, 1)).await.unwrap_err();
     assert_eq!(refused.kind(), Kind::Denied);
     cluster.node_keys.lock().insert(primary, key);
     put(&mut connection, &begin, &content(1000, 1)).await.unwrap();
+}
+
+/// Tells a node the time and the epoch, like a heartbeat does.
+fn announce_time(context: &NodeContext, time: ClusterTime, epoch: Epoch) {
+    let keys = (*context.keys()).clone();
+    context.learn(HeartbeatUpdate { time, epoch, keys, peers: Default::default(), unresponsive: Default::default() });
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -182,15 +183,7 @@ async fn read_grant_outlives_a_failover_but_not_a_loss_of_time() {
     put(&mut connection, &cluster.put_request(1, None), &sent).await.unwrap();
     let request = cluster.get_request(0, 1, 0, 1000);
     let context = &cluster.nodes[0].context;
-    let begin_epoch = |time| {
-        context.learn(HeartbeatUpdate {
-            time,
-            epoch: Epoch::new(context.epoch().get() + 1),
-            keys: (*context.keys()).clone(),
-            peers: Default::default(),
-            unresponsive: Default::default(),
-        });
-    };
+    let begin_epoch = |time| announce_time(context, time, Epoch::new(context.epoch().get() + 1));
     begin_epoch(context.now());
     assert_eq!(get(&mut connection, &request).await.unwrap(), sent);
     begin_epoch(ClusterTime::default());
@@ -206,25 +199,10 @@ async fn expired_grant_ends_a_read_in_progress() {
     let mut grant = cluster.grant(0, 1, Operation::Read);
     let context = &cluster.nodes[0].context;
     grant.expires = context.now() + Duration::from_secs(100);
-    let mut request = cluster.get_request(0, 1, 0, sent.len() as u64);
-    request.grant = grant.seal(&cluster.key);
-    let mut reading = connection.get(&request).await.unwrap();
-    let mut buffer = vec![0; 1 << 20];
-    reading.next(&mut buffer).await.unwrap().unwrap();
-    context.learn(HeartbeatUpdate {
-        time: grant.expires,
-        epoch: context.epoch(),
-        keys: (*context.keys()).clone(),
-        peers: Default::default(),
-        unresponsive: Default::default(),
-    });
-    let error = loop {
-        match reading.next(&mut buffer).await {
-            Ok(Some(_)) => {}
-            Ok(None) => panic!("the get completed although its grant had expired"),
-            Err(error) => break error,
-        }
-    };
+    let mut reading = connection.get(&cluster.get_request_with(grant, sent.len() as u64)).await.unwrap();
+    reading.next(&mut vec![0; 1 << 20]).await.unwrap().unwrap();
+    announce_time(context, grant.expires, context.epoch());
+    let error = read_until_error(&mut reading, Duration::ZERO).await;
     assert_eq!(error.kind(), Kind::Stale);
 }
 
@@ -243,26 +221,20 @@ async fn grants_and_connections_end_with_their_login() {
     let (mut idle, mut reading) = (cluster.connect(0).await, cluster.connect(0).await);
     get(&mut idle, &cluster.get_request(0, 1, 0, 10)).await.unwrap();
     let mut under_way = reading.get(&cluster.get_request(0, 1, 0, sent.len() as u64)).await.unwrap();
-    let mut buffer = vec![0; 1 << 20];
-    under_way.next(&mut buffer).await.unwrap().unwrap();
+    under_way.next(&mut vec![0; 1 << 20]).await.unwrap().unwrap();
 
     end_login(&cluster.nodes[1]);
     let refused = refused_put(&cluster, &cluster.put_request(2, None)).await;
     assert_eq!(refused, (Kind::Denied, NodeId::new(2)));
     end_login(&cluster.nodes[0]);
-    let error = loop {
-        match under_way.next(&mut buffer).await {
-            Ok(received) => assert!(received.is_some(), "the get completed although its login had ended"),
-            Err(error) => break error,
-        }
-    };
+    let error = read_until_error(&mut under_way, Duration::ZERO).await;
     assert_eq!(error.kind(), Kind::Denied, "{error}");
     let mut fresh = cluster.connect(0).await;
     let error = get(&mut fresh, &cluster.get_request(0, 1, 0, 10)).await.unwrap_err();
     assert_eq!(error.kind(), Kind::Denied, "{error}");
     let mut other = cluster.grant(0, 1, Operation::Read);
     other.principal.login = 2;
-    let other = GetRequest { grant: other.seal(&cluster.key), ..cluster.get_request(0, 1, 0, 10) };
+    let other = cluster.get_request_with(other, 10);
     assert_eq!(get(&mut fresh, &other).await.unwrap(), sent[..10]);
     // The node closes the login's connections without waiting for another request.
     let counters = cluster.nodes[0].counters();

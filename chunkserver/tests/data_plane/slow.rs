@@ -12,11 +12,11 @@ use dbfs_chunkserver::data_plane::server::settings::DataPlaneSettings;
 use dbfs_tests::eventually;
 use proto::bulk::dial::{Connection, Deadlines, Target};
 use proto::bulk::error::Error;
-use proto::bulk::pipeline::{Pipeline, SmallPut};
+use proto::bulk::pipeline::Pipeline;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::cluster_with;
-use super::harness::{Cluster, content, digest, get, put};
+use super::harness::{Cluster, content, get, put, small_put};
 
 /// The longest permitted wait without any progress. A whole transfer over the narrow link takes many times as long.
 const STALL: Duration = Duration::from_millis(400);
@@ -106,17 +106,8 @@ async fn a_slow_link_is_waited_for_in_both_directions() {
 
     // Small chunks that share a connection wait for each other, and none of them fails.
     let pipeline = Pipeline::start(link.connect(&cluster, 0).await);
-    let puts = (2..8).map(|attempt| {
-        let data = content(20_000, attempt);
-        let begin = cluster.put_request(attempt, Some(20_000));
-        let small = SmallPut {
-            checksums: proto::bulk::blocks::checksums(begin.attempt, 0, &data),
-            digest: digest(&data),
-            begin,
-            data,
-        };
-        pipeline.put(small)
-    });
+    let small = |attempt| small_put(cluster.put_request(attempt, Some(20_000)), content(20_000, attempt));
+    let puts = (2..8).map(|attempt| pipeline.put(small(attempt)));
     for outcome in futures::future::join_all(puts).await {
         outcome.unwrap();
     }

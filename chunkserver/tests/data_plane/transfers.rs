@@ -5,13 +5,11 @@ use std::sync::Arc;
 use common::ids::NodeId;
 use common::task;
 use common::units::BLOCK_BYTES;
-use proto::bulk::blocks;
 use proto::bulk::grant::DataPlaneKeys;
-use proto::bulk::pipeline::SmallPut;
 use proto::bulk::pool::{Limits, Pool};
 
 use super::cluster;
-use super::harness::{attempt_id, content, digest, get, put};
+use super::harness::{attempt_id, content, get, put, small_put};
 
 const MIB: usize = 1 << 20;
 
@@ -119,20 +117,12 @@ async fn many_small_puts_share_a_connection() {
         let cluster = Arc::clone(&cluster);
         tasks.spawn(task::boxed(async move {
             let data = content(1 + (number as usize * 37) % 3000, number);
-            let put = SmallPut {
-                begin: cluster.put_request(number, None),
-                checksums: blocks::checksums(attempt_id(number), 0, &data),
-                digest: digest(&data),
-                data,
-            };
-            let receipt = pipeline.put(put).await.unwrap();
+            let receipt = pipeline.put(small_put(cluster.put_request(number, None), data)).await.unwrap();
             assert_eq!(receipt.statement.attempt, attempt_id(number));
             assert_eq!(receipt.copies.len(), 2);
         }));
     }
-    while let Some(done) = tasks.join_next().await {
-        done.unwrap();
-    }
+    tasks.join_all().await;
     assert_eq!(pool.connections(), 1);
     assert_eq!(cluster.nodes[1].counters().connections.get(), 1);
     assert_eq!(cluster.nodes[1].counters().puts.get(), PUTS);
@@ -169,9 +159,7 @@ async fn several_puts_and_gets_at_once() {
             assert!(get(&mut connection, &request).await.unwrap() == sent);
         }));
     }
-    while let Some(done) = tasks.join_next().await {
-        done.unwrap();
-    }
+    tasks.join_all().await;
     for node in &cluster.nodes {
         assert_eq!(node.counters().puts.get(), 12);
         assert_eq!(node.counters().in_flight_bytes.get(), 0);

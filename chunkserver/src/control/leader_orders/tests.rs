@@ -23,6 +23,7 @@ const EPOCH: Epoch = Epoch::new(1);
 /// A store on simulated disks. A test can make a disk hang, which blocks that disk's operations until `resume`.
 struct Fixture {
     store: Store,
+    orders: OrderExecutor,
     disks: Vec<SimulatedDisk>,
     time: ManualTime,
 }
@@ -41,7 +42,7 @@ impl Fixture {
         let owner = Identity { cluster: ClusterId::new([7; 16]), node: NodeId::new(3) };
         let opened = disks.iter().map(|disk| (disk.disk(), None)).collect();
         let (store, _) = Store::open_on(&config, owner, Clock::real(), random, opened).await;
-        Self { store, disks, time }
+        Self { orders: OrderExecutor::new(store.clone(), None), store, disks, time }
     }
 
     fn hang(&self, disk: usize) {
@@ -53,6 +54,10 @@ impl Fixture {
             disk.set_faults(Faults::default());
         }
         self.time.advance(Duration::from_secs(3600));
+    }
+
+    fn on_disk(&self, disk: usize, replicas: &[ReplicaId]) -> Vec<ReplicaId> {
+        self.store.split_drops(replicas).by_disk[&self.store.usage()[disk].disk].clone()
     }
 
     /// Writes records until every disk has one. Returns them.
@@ -88,25 +93,22 @@ impl Fixture {
 async fn a_disk_that_hangs_delays_neither_the_caller_nor_another_disk() {
     let lab = Fixture::open(2).await;
     let replicas = lab.fill().await;
-    let parts = lab.store.split_drops(&replicas).by_disk;
-    let orders = OrderExecutor::new(lab.store.clone(), None);
-    orders.persist_epoch(EPOCH);
+    let expected = lab.on_disk(1, &replicas);
+    lab.orders.persist_epoch(EPOCH);
     eventually("the epoch is durable", async || lab.store.epoch() == EPOCH).await;
     lab.hang(0);
     let hung = lab.store.usage()[0].disk;
-    let expected: Vec<ReplicaId> =
-        parts.iter().filter(|(disk, _)| **disk != hung).flat_map(|(_, replicas)| replicas.clone()).collect();
     // Repeat the order, as a leader would. One task per disk executes it, and no further task is queued.
     for _ in 0..50 {
-        orders.drop_replicas(EPOCH, &replicas);
+        lab.orders.drop_replicas(EPOCH, &replicas);
     }
-    orders.wait_for_progress().await;
-    eventually("the healthy disk finishes its drops", async || orders.unreported_drops(100) == expected).await;
-    assert!(orders.0.state.lock().in_progress.contains_key(&Work::DropOn(hung)));
-    assert!(!orders.ack_drops(&expected));
+    lab.orders.wait_for_progress().await;
+    eventually("the healthy disk finishes its drops", async || lab.orders.unreported_drops(100) == expected).await;
+    assert!(lab.orders.0.state.lock().in_progress.contains_key(&Work::DropOn(hung)));
+    assert!(!lab.orders.ack_drops(&expected));
     lab.resume();
     eventually("the resumed disk finishes its drops", async || {
-        orders.unreported_drops(100).len() == replicas.len() - expected.len()
+        lab.orders.unreported_drops(100).len() == replicas.len() - expected.len()
     })
     .await;
 }
@@ -117,20 +119,19 @@ async fn drop_is_reported_only_once_its_space_is_free() {
     let replicas = lab.fill().await;
     let disk = &lab.disks[0];
     let used = lab.store.usage()[0].used;
-    let orders = OrderExecutor::new(lab.store.clone(), None);
     // The disk answers one call at a time, until the punch hangs. The leader repeats its order meanwhile.
     let first = disk.calls() + 1;
     while !disk.calls_from(first).contains(&Call::Punch) {
         let next = disk.calls() + 1;
         disk.set_faults(Faults { calls_hanging: next..u64::MAX, ..Faults::default() });
-        orders.drop_replicas(EPOCH, &replicas);
+        lab.orders.drop_replicas(EPOCH, &replicas);
         eventually("the next call", async || disk.calls() >= next).await;
     }
-    orders.drop_replicas(EPOCH, &replicas);
-    assert_eq!(orders.unreported_drops(100), []);
+    lab.orders.drop_replicas(EPOCH, &replicas);
+    assert_eq!(lab.orders.unreported_drops(100), []);
 
     lab.resume();
-    eventually("the drop is reported", async || orders.unreported_drops(100) == replicas).await;
+    eventually("the drop is reported", async || lab.orders.unreported_drops(100) == replicas).await;
     assert!(lab.store.usage()[0].used < used);
 }
 
@@ -139,32 +140,27 @@ async fn hung_disk_does_not_block_verification_of_other_disks() {
     let lab = Fixture::open(2).await;
     let replicas = lab.fill().await;
     let unknown = ReplicaId::first(AttemptId::new(EPOCH, 1_000));
-    let parts = lab.store.split_drops(&replicas).by_disk;
-    let orders = OrderExecutor::new(lab.store.clone(), None);
+    let expected = lab.on_disk(1, &replicas);
     lab.hang(0);
-    let hung = lab.store.usage()[0].disk;
-    let expected: Vec<ReplicaId> =
-        parts.iter().filter(|(disk, _)| **disk != hung).flat_map(|(_, replicas)| replicas.clone()).collect();
-    orders.verify_replicas(&replicas);
-    eventually("the healthy disk is verified", async || orders.unreported_verifications() == expected).await;
+    lab.orders.verify_replicas(&replicas);
+    eventually("the healthy disk is verified", async || lab.orders.unreported_verifications() == expected).await;
     lab.resume();
-    eventually("all replicas are verified", async || orders.unreported_verifications() == replicas).await;
-    orders.verify_replicas(&[unknown]);
-    eventually("the unknown replica is missing", async || orders.take_missing().contains(&unknown)).await;
-    assert_eq!(orders.failed_verifications(), [unknown]);
+    eventually("all replicas are verified", async || lab.orders.unreported_verifications() == replicas).await;
+    lab.orders.verify_replicas(&[unknown]);
+    eventually("the unknown replica is missing", async || lab.orders.take_missing().contains(&unknown)).await;
+    assert_eq!(lab.orders.failed_verifications(), [unknown]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_epoch_is_durable_once_one_disk_has_it() {
     let lab = Fixture::open(2).await;
-    let orders = OrderExecutor::new(lab.store.clone(), None);
     let durable = || lab.store.epoch();
     lab.hang(1);
-    orders.persist_epoch(Epoch::new(4));
+    lab.orders.persist_epoch(Epoch::new(4));
     assert_eq!(durable(), Epoch::default());
     eventually("the epoch is durable on one disk", async || durable() == Epoch::new(4)).await;
     lab.hang(0);
-    orders.persist_epoch(Epoch::new(5));
+    lab.orders.persist_epoch(Epoch::new(5));
     Clock::real().sleep(Duration::from_millis(20)).await;
     assert_eq!(durable(), Epoch::new(4), "no disk has persisted the new epoch");
     lab.resume();
@@ -174,15 +170,14 @@ async fn an_epoch_is_durable_once_one_disk_has_it() {
 #[tokio::test]
 async fn panicking_task_releases_its_permit() {
     let lab = Fixture::open(1).await;
-    let orders = OrderExecutor::new(lab.store.clone(), None);
     for work in [Work::PersistEpoch, Work::DropOn(lab.store.usage()[0].disk)] {
-        let permit = orders.0.try_acquire(work).unwrap();
-        assert!(orders.0.try_acquire(work).is_none(), "one task at a time");
+        let permit = lab.orders.0.try_acquire(work).unwrap();
+        assert!(lab.orders.0.try_acquire(work).is_none(), "one task at a time");
         let task: tokio::task::JoinHandle<()> = task::spawn(async move {
             let _permit = permit;
             panic!("a test")
         });
         assert!(task.await.unwrap_err().is_panic());
-        assert!(orders.0.try_acquire(work).is_some(), "{work:?}");
+        assert!(lab.orders.0.try_acquire(work).is_some(), "{work:?}");
     }
 }

@@ -9,7 +9,7 @@ use crate::core::nodes::NodeView;
 struct World {
     nodes: Nodes,
     placement: Placement,
-    last_id: u64,
+    ids: std::ops::RangeFrom<u64>,
 }
 
 impl World {
@@ -25,14 +25,11 @@ impl World {
         let mut ids = 1..;
         let definition = StoreDefinition { shards, replicas, ..StoreDefinition::default() };
         let placement = Planner::new(&nodes, &[], 0, &mut || ids.next().unwrap()).place(&definition)?;
-        Some(Self { nodes, placement, last_id: 1000 })
+        Some(Self { nodes, placement, ids: 1001.. })
     }
 
     fn revise(&mut self) {
-        let mut new_id = || {
-            self.last_id += 1;
-            self.last_id
-        };
+        let mut new_id = || self.ids.next().unwrap();
         let all = [self.placement.clone()];
         self.placement = Planner::new(&self.nodes, &all, 77, &mut new_id).revise(all[0].clone());
     }
@@ -73,10 +70,7 @@ impl World {
 
     /// Begins moves for a better spread, and returns the number of leaving replicas.
     fn spread(&mut self, full: &[u64]) -> usize {
-        let mut new_id = || {
-            self.last_id += 1;
-            self.last_id
-        };
+        let mut new_id = || self.ids.next().unwrap();
         let mut all = [self.placement.clone()];
         Planner::new(&self.nodes, &all, 77, &mut new_id).spread(&mut all, &full.iter().copied().collect());
         [self.placement] = all;
