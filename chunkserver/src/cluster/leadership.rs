@@ -34,6 +34,7 @@ use super::tier_health::TierHealth;
 use super::uploads::Uploads;
 
 /// One epoch in which this process leads.
+#[derive(Default)]
 pub(crate) struct Leadership {
     pub(crate) epoch: Epoch,
     pub(crate) since: Instant,
@@ -81,30 +82,8 @@ impl Leadership {
         rows_up_to: UploadId,
         write_terms: QuotaLimits,
     ) -> Self {
-        Self {
-            epoch,
-            since,
-            unpublished: PublishQueue::default(),
-            reclaimable: Arc::default(),
-            moves_wait: AtomicBool::new(false),
-            replicates: AtomicBool::new(false),
-            has_patches: watch::Sender::new(false),
-            stores_dropped: Mutex::default(),
-            store_replicas: Mutex::default(),
-            names_witness: Mutex::default(),
-            published_mark: Mutex::default(),
-            confirmed_divergences: Mutex::default(),
-            tiers: Mutex::default(),
-            nodes: Nodes::default(),
-            uploads: Uploads::new(epoch, rows_up_to, write_terms),
-            repairs: Repairs::default(),
-            space: SpaceDemand::default(),
-            recent_orders: Mutex::default(),
-            last_status: Mutex::default(),
-            strays: Mutex::default(),
-            version_reads: Mutex::default(),
-            keys: RwLock::new(Arc::new(keys)),
-        }
+        let uploads = Uploads::new(epoch, rows_up_to, write_terms);
+        Self { epoch, since, uploads, keys: RwLock::new(Arc::new(keys)), ..Self::default() }
     }
 
     /// Returns all data-plane keys that the log keeps, the current one first.

@@ -74,23 +74,7 @@ pub(crate) struct NodeReport {
 
 impl NodeReport {
     pub(crate) fn new(at: Instant, incarnation: Vec<u8>, load: Load, disks: Vec<DiskStatus>) -> Self {
-        Self {
-            at,
-            incarnation,
-            load,
-            disks,
-            planned_bytes: 0,
-            received_bytes: 0,
-            reclaiming_bytes: 0,
-            backlog_bytes: 0,
-            recent_backlog_bytes: 0,
-            is_compared: false,
-            returned: BTreeSet::new(),
-            fresh_latencies: BTreeSet::new(),
-            kv: None,
-            is_encrypted: false,
-            paths: PathReport::default(),
-        }
+        Self { at, incarnation, load, disks, ..Self::default() }
     }
 
     /// The backlog that remains when this report follows `before`. Some plans are never used, so the backlog also

@@ -67,6 +67,7 @@ pub(crate) enum AttemptRefusal {
 }
 
 /// Owns a leader's soft state of uploads.
+#[derive(Default)]
 pub(crate) struct Uploads {
     epoch: Epoch,
     /// The sequence numbers that are reserved but not assigned yet.
@@ -74,6 +75,7 @@ pub(crate) struct Uploads {
     state: Mutex<State>,
 }
 
+#[derive(Default)]
 struct State {
     open: OpenUploads<OpenUpload>,
     /// Uploads with ids up to this one may have rows that are not loaded here.
@@ -104,13 +106,7 @@ impl State {
 impl Uploads {
     /// Creates the state for a new leader. The tables may already have rows for uploads up to `rows_up_to`.
     pub(crate) fn new(epoch: Epoch, rows_up_to: UploadId, limits: QuotaLimits) -> Self {
-        let state = State {
-            open: OpenUploads::default(),
-            rows_up_to,
-            ended: BTreeSet::new(),
-            last_attempts: BTreeMap::new(),
-            quota: WriteQuota::new(limits),
-        };
+        let state = State { rows_up_to, quota: WriteQuota::new(limits), ..State::default() };
         Self { epoch, numbers: ReservedNumbers::default(), state: Mutex::new(state) }
     }
 

@@ -13,7 +13,7 @@ use common::ids::NodeId;
 pub(crate) const RINGS: u64 = 4;
 
 /// A node and its failure domains.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(crate) struct Domain {
     pub(crate) node: NodeId,
     pub(crate) zone: String,

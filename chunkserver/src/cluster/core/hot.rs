@@ -48,15 +48,8 @@ mod tests {
         let (mut nodes, mut disks) = (Vec::new(), BTreeMap::new());
         for (disk, (cpu_permille, bytes)) in (1..).zip(all) {
             let node = NodeId::new(disk as u64);
-            let domain = Domain { node, zone: String::new(), host: String::new() };
-            nodes.push(Candidate {
-                domain,
-                cpu_permille,
-                memory_permille: 0,
-                free_bytes: 9,
-                in_flight_bytes: 0,
-                disk_latency: Default::default(),
-            });
+            let domain = Domain { node, ..Domain::default() };
+            nodes.push(Candidate { domain, cpu_permille, free_bytes: 9, ..Candidate::default() });
             disks.insert(disk, DiskUse { disk, node, bytes, room: 100, takes_writes: true });
         }
         let copy = |disk: i64| Copy {

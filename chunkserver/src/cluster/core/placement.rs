@@ -40,7 +40,7 @@ const SLOW_TIMES_USUAL: u32 = 8;
 const SLOW_WEIGHT: f64 = 0.005;
 
 /// A node that may be chosen: live, with a heartbeat to this leader, accepting writes.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Candidate {
     pub(crate) domain: Domain,
     /// Busy CPU in thousandths; 0 if the node has not measured it yet.

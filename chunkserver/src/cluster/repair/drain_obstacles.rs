@@ -147,7 +147,6 @@ fn chunk_obstacle(
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
 
     use common::ids::{DiskId, Generation, NodeId};
     use common::lifecycle::Node;
@@ -165,14 +164,7 @@ mod tests {
             present: true,
             ..DiskRow::sample(i64::from(at), NodeId::new(u64::from(at)), DiskId::new([at; 16]))
         };
-        let candidate = |row: &NodeRow| Candidate {
-            domain: domain(row),
-            cpu_permille: 0,
-            memory_permille: 0,
-            free_bytes,
-            in_flight_bytes: 0,
-            disk_latency: Duration::ZERO,
-        };
+        let candidate = |row: &NodeRow| Candidate { domain: domain(row), free_bytes, ..Candidate::default() };
         let candidates: Vec<Candidate> = nodes.iter().filter(|row| row.state == Node::Live).map(candidate).collect();
         let topology = ClusterTopology::new(nodes, (1..=3).map(disk).collect());
         let copies = [disk(1), disk(2)].map(|row| Copy {

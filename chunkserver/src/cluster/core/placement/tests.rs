@@ -14,8 +14,7 @@ fn candidate(node: u64, zone: u64, host: u64) -> Candidate {
         cpu_permille: 100,
         memory_permille: 100,
         free_bytes: 100 * GIB,
-        in_flight_bytes: 0,
-        disk_latency: Duration::ZERO,
+        ..Candidate::default()
     }
 }
 

@@ -29,15 +29,7 @@ fn domain(node: u64, zone: u64, host: u64) -> Domain {
 }
 
 fn candidate(domain: &Domain, free_bytes: u64) -> Candidate {
-    let domain = domain.clone();
-    Candidate {
-        domain,
-        cpu_permille: 0,
-        memory_permille: 0,
-        free_bytes,
-        in_flight_bytes: 0,
-        disk_latency: Default::default(),
-    }
+    Candidate { domain: domain.clone(), free_bytes, ..Candidate::default() }
 }
 
 #[test]

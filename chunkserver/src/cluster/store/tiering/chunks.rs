@@ -9,8 +9,9 @@ use super::objects;
 use crate::cluster::store::chunk::ChunkRow;
 use crate::cluster::store::upgrade;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Task {
+    #[default]
     None,
     /// The chunk needs an intact record (a copy inside an S3 object) in the tier that its policy names.
     Upload,
@@ -25,7 +26,7 @@ pub(crate) enum Task {
 raft_server::coded_column!(Task { None = 0, Upload = 1, Move = 2, Recall = 3, Release = 4 });
 
 raft_server::row! {
-    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
     pub(crate) struct TierChunk in tier_chunks {
         pub(crate) attempt: AttemptId,
         pub(crate) length: u64,
@@ -48,19 +49,8 @@ raft_server::row! {
 
 impl TierChunk {
     /// The state of a chunk without a row.
-    pub(in crate::cluster::store) const fn untiered(chunk: &ChunkRow) -> Self {
-        Self {
-            attempt: chunk.attempt,
-            length: chunk.length,
-            wanted: 0,
-            move_at: None,
-            tier: 0,
-            object: 0,
-            position: 0,
-            damaged: false,
-            moved: false,
-            task: Task::None,
-        }
+    pub(in crate::cluster::store) fn untiered(chunk: &ChunkRow) -> Self {
+        Self { attempt: chunk.attempt, length: chunk.length, ..Self::default() }
     }
 
     const fn next_task(&self) -> Task {
