@@ -382,7 +382,7 @@ mod tests {
 
     fn topology(states: &[Node]) -> ClusterTopology {
         let rows = (1..).zip(states).map(|(node, state)| NodeRow::sample(node, *state));
-        let disk = |number: u8| DiskRow::sample(number.into(), NodeId::new(number.into()), DiskId::new([number; 16]));
+        let disk = |number: u8| DiskRow::absent(number.into(), NodeId::new(number.into()), DiskId::new([number; 16]));
         ClusterTopology::new(rows.collect(), (1..).take(states.len()).map(disk).collect())
     }
 
@@ -468,7 +468,7 @@ mod tests {
     #[test]
     fn returning_disk_is_doubtful_until_its_inventory_is_compared() {
         let (nodes, node, id) = (Nodes::default(), NodeId::new(1), DiskId::new([1; 16]));
-        let disk = DiskRow { present: true, ..DiskRow::sample(1, node, id) };
+        let disk = DiskRow { present: true, ..DiskRow::absent(1, node, id) };
         let topology = Arc::new(ClusterTopology::new(vec![NodeRow::sample(1, Node::Live)], vec![disk]));
         let availability = || nodes.with_doubtful_disks(Arc::clone(&topology)).availability(&disk);
         let beat = |ids: &[DiskId]| {

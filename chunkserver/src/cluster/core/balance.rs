@@ -108,13 +108,7 @@ impl Balance<'_> {
         nodes: &BTreeSet<NodeId>,
         chunk: ChunkCopies<'_>,
     ) -> Option<(DiskUse, DiskUse)> {
-        let made = Copy {
-            disk: target.disk,
-            node: target.node,
-            generation: Generation::new(u64::MAX),
-            state: Replica::Stored,
-            availability: ReplicaAvailability::Sound,
-        };
+        let made = Copy { generation: Generation::new(u64::MAX), ..Copy::sound(target.disk, target.node) };
         let copies: Vec<Copy> = chunk.copies.iter().copied().chain([made]).collect();
         let domain = |node| self.domains.get(&node).cloned();
         let free_share = |disk| self.disks.get(&disk).map_or(0, free_share);

@@ -34,12 +34,10 @@ pub(crate) fn place_hot_copy<'a>(
 
 #[cfg(test)]
 mod tests {
-    use common::ids::{Generation, NodeId};
-    use common::lifecycle::{Node, Replica};
+    use common::ids::NodeId;
 
     use super::*;
     use crate::cluster::core::copy_sets::Domain;
-    use crate::cluster::core::redundancy::ReplicaAvailability;
 
     #[test]
     fn two_further_copies_go_to_the_nodes_with_room_and_the_least_load() {
@@ -52,13 +50,7 @@ mod tests {
             nodes.push(Candidate { domain, cpu_permille, free_bytes: 9, ..Candidate::default() });
             disks.insert(disk, DiskUse { disk, node, bytes, room: 100, takes_writes: true });
         }
-        let copy = |disk: i64| Copy {
-            disk,
-            node: NodeId::new(disk as u64),
-            generation: Generation::FIRST,
-            state: Replica::Stored,
-            availability: ReplicaAvailability::of(Node::Live, true),
-        };
+        let copy = |disk: i64| Copy::sound(disk, NodeId::new(disk as u64));
         let mut copies = vec![copy(1), copy(2)];
         while let Some(disk) = place_hot_copy(&copies, 2, &nodes, &disks) {
             copies.push(copy(disk.disk));

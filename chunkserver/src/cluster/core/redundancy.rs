@@ -59,6 +59,17 @@ pub(crate) struct Copy {
 }
 
 impl Copy {
+    /// An intact copy of the first generation on a sound disk.
+    pub(crate) const fn sound(disk: i64, node: NodeId) -> Self {
+        Self {
+            disk,
+            node,
+            generation: Generation::FIRST,
+            state: Replica::Stored,
+            availability: ReplicaAvailability::Sound,
+        }
+    }
+
     /// Whether this copy counts towards the replication factor.
     pub(crate) fn counts(&self) -> bool {
         self.state.counts() && self.availability.counts()

@@ -144,8 +144,6 @@ impl Domains {
 
 #[cfg(test)]
 mod tests {
-    use common::ids::Generation;
-
     use super::super::redundancy::Copy;
     use super::*;
 
@@ -160,14 +158,7 @@ mod tests {
 
     /// Each node has one disk with the node's number.
     fn copies(nodes: &[u8]) -> Vec<Copy> {
-        let copy = |node: &u8| Copy {
-            disk: i64::from(*node),
-            node: NodeId::new(u64::from(*node)),
-            generation: Generation::FIRST,
-            state: Replica::Stored,
-            availability: ReplicaAvailability::Sound,
-        };
-        nodes.iter().map(copy).collect()
+        nodes.iter().map(|node| Copy::sound(i64::from(*node), NodeId::new(u64::from(*node)))).collect()
     }
 
     /// Plans the move of a 10-byte chunk. Each disk has room for 100 bytes, and `used` gives the bytes already in use.

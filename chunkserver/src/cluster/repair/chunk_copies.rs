@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
-use common::ids::{AttemptId, Generation, NodeId, ReplicaId};
+use common::ids::{AttemptId, NodeId, ReplicaId};
 use common::lifecycle::Replica;
 use prost::bytes::Bytes;
-use proto::cluster_log::v1::{self as log, EndCopies, Seal, SealedChunk, SuspectReplicas};
+use proto::cluster_log::v1::{EndCopies, Seal, SealedChunk, SuspectReplicas};
 use proto::cluster_log::v1::{command::Command, reply::Reply};
 use proto::erasure::{Fragment, chunk_of};
 use proto::error::RpcError;
@@ -19,7 +19,7 @@ use crate::cluster::Cluster;
 use crate::cluster::core::balance::ChunkCopies;
 use crate::cluster::core::copy_sets::{Domain, count_siblings};
 use crate::cluster::core::placement::Candidate;
-use crate::cluster::core::redundancy::{self, Copy, ReplicaAvailability};
+use crate::cluster::core::redundancy::{self, Copy};
 use crate::cluster::core::stripe::StripeCopies;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::chunk::{self, ChunkRow};
@@ -229,14 +229,7 @@ pub(crate) fn deficit(topology: &ClusterTopology, copies: &[Copy], wanted: u32, 
 /// factor.
 pub(crate) fn deficits_of(topology: &ClusterTopology, seal: &Seal) -> Vec<ChunkDeficit> {
     let deficit_of = |chunk: &SealedChunk| {
-        let copy = |copy: &log::Copy| Copy {
-            disk: 0,
-            node: NodeId::new(copy.node_id),
-            generation: Generation::FIRST,
-            state: Replica::Stored,
-            availability: ReplicaAvailability::Sound,
-        };
-        let copies: Vec<Copy> = chunk.copies.iter().map(copy).collect();
+        let copies: Vec<Copy> = chunk.copies.iter().map(|copy| Copy::sound(0, NodeId::new(copy.node_id))).collect();
         let deficit = deficit(topology, &copies, seal.copies, chunk.length);
         let attempt = AttemptId::try_from(chunk.attempt.as_ref()).ok()?;
         (deficit.missing > 0).then_some(ChunkDeficit { attempt, deficit })

@@ -147,8 +147,7 @@ fn chunk_obstacle(
 
 #[cfg(test)]
 mod tests {
-
-    use common::ids::{DiskId, Generation, NodeId};
+    use common::ids::{DiskId, NodeId};
     use common::lifecycle::Node;
 
     use super::*;
@@ -162,17 +161,15 @@ mod tests {
         let nodes: Vec<NodeRow> = (1..).zip(states).map(|(node, state)| NodeRow::sample(node, state)).collect();
         let disk = |at: u8| DiskRow {
             present: true,
-            ..DiskRow::sample(i64::from(at), NodeId::new(u64::from(at)), DiskId::new([at; 16]))
+            ..DiskRow::absent(i64::from(at), NodeId::new(u64::from(at)), DiskId::new([at; 16]))
         };
         let candidate = |row: &NodeRow| Candidate { domain: domain(row), free_bytes, ..Candidate::default() };
         let candidates: Vec<Candidate> = nodes.iter().filter(|row| row.state == Node::Live).map(candidate).collect();
         let topology = ClusterTopology::new(nodes, (1..=3).map(disk).collect());
         let copies = [disk(1), disk(2)].map(|row| Copy {
-            disk: row.disk,
-            node: row.node,
-            generation: Generation::FIRST,
             state,
             availability: topology.availability(&row),
+            ..Copy::sound(row.disk, row.node)
         });
         chunk_obstacle(&topology, &candidates, &copies, deficit(&topology, &copies, 2, 10), failures)
     }

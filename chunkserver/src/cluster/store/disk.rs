@@ -45,12 +45,9 @@ impl DiskRow {
     pub(crate) const fn is_drained(&self) -> bool {
         self.drain_ordered && self.replicas == 0
     }
-}
 
-#[cfg(test)]
-impl DiskRow {
     /// An empty disk that its node does not currently report.
-    pub(crate) fn sample(disk: i64, node: NodeId, id: DiskId) -> Self {
+    pub(crate) fn absent(disk: i64, node: NodeId, id: DiskId) -> Self {
         Self {
             disk,
             node,
@@ -122,18 +119,8 @@ pub(super) fn record(
         row::execute(tables, change, params![!disk.present, sql(now), disk.disk])?;
     }
     for id in reported.iter().copied().filter(|id| known.iter().all(|disk| disk.id != *id)) {
-        let row = DiskRow {
-            disk: amount(counter::DISK.next(tables)?)?,
-            node,
-            id,
-            kind: DiskKind::Local,
-            present: true,
-            changed: now,
-            replicas: 0,
-            bytes: 0,
-            drain_ordered: false,
-        };
-        row.insert(tables)?;
+        let disk = amount(counter::DISK.next(tables)?)?;
+        DiskRow { present: true, changed: now, ..DiskRow::absent(disk, node, id) }.insert(tables)?;
     }
     Ok(())
 }

@@ -229,7 +229,7 @@ mod tests {
         for (state, counts) in states {
             let (node, id) = (NodeId::new(1), DiskId::new([1; 16]));
             let row = NodeRow::sample(1, state);
-            let disk = |present| DiskRow { present, ..DiskRow::sample(1, node, id) };
+            let disk = |present| DiskRow { present, ..DiskRow::absent(1, node, id) };
             let with = |present| ClusterTopology::new(vec![row.clone()], vec![disk(present)]).disks_for_seal();
             assert_eq!(with(true).get(&(node, id)).copied(), counts, "{state:?}");
             assert!(with(false).is_empty());

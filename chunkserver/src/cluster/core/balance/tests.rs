@@ -18,13 +18,7 @@ fn domains(nodes: &[(u64, u64)]) -> BTreeMap<NodeId, Domain> {
 }
 
 fn healthy_copy(disk: &DiskUse) -> Copy {
-    Copy {
-        disk: disk.disk,
-        node: disk.node,
-        generation: Generation::FIRST,
-        state: Replica::Stored,
-        availability: ReplicaAvailability::Sound,
-    }
+    Copy::sound(disk.disk, disk.node)
 }
 
 #[derive(Clone, Debug)]

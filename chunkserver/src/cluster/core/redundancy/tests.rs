@@ -11,17 +11,11 @@ use super::*;
 const LENGTH: u64 = 100;
 
 fn copy(node: u64, generation: u64, state: Replica, availability: ReplicaAvailability) -> Copy {
-    Copy {
-        disk: i64::try_from(node).unwrap(),
-        node: NodeId::new(node),
-        generation: Generation::new(generation),
-        state,
-        availability,
-    }
+    Copy { generation: Generation::new(generation), state, availability, ..sound(node) }
 }
 
 fn sound(node: u64) -> Copy {
-    copy(node, 1, Replica::Stored, ReplicaAvailability::Sound)
+    Copy::sound(node.cast_signed(), NodeId::new(node))
 }
 
 fn domain(node: u64, zone: u64, host: u64) -> Domain {
