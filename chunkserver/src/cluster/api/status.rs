@@ -28,7 +28,6 @@ use crate::cluster::repair::chunk_copies::refresh_damage_log;
 use crate::cluster::repair::damage_log::DamageLog;
 use crate::cluster::repair::findings::Findings;
 use crate::cluster::repair::moves::Moves;
-use crate::cluster::repair::queue::PlanStep;
 use crate::cluster::repair::repairs::RepairReport;
 use crate::cluster::repair::{drain_obstacles, misplaced};
 use crate::cluster::store::node::NodeRow;
@@ -93,7 +92,7 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
             damaged_versions: findings.damaged.iter().map(|version| version.get()).collect(),
             contradictions: findings.contradictions,
             unreplicated_chunks: findings.unreplicated,
-            plan: repair_plan(plan),
+            plan,
             damage: Some(list_damaged_copies(cluster, &damage, &topology, &said, &findings.unreadable)),
         }),
         balance: Some(balance(&moves, &topology, &said)),
@@ -150,17 +149,6 @@ fn list_damaged_copies(
         }
     });
     wire::DamageReport { copies: copies.collect(), incomplete: log.is_incomplete }
-}
-
-fn repair_plan(plan: Vec<PlanStep>) -> Vec<wire::RepairStep> {
-    let steps = plan.into_iter().map(|step| wire::RepairStep {
-        copies: step.copies,
-        wanted: step.wanted,
-        chunks: step.chunks,
-        bytes: step.bytes,
-        blocked: step.is_blocked,
-    });
-    steps.collect()
 }
 
 /// Returns why misplaced chunks (which could span more zones or hosts) are not being moved, or an empty string.
@@ -221,13 +209,7 @@ fn balance(moves: &Moves, topology: &ClusterTopology, said: &BTreeMap<NodeId, No
             (place(from).unwrap_or_default(), place(to).unwrap_or_default());
         wire::DiskMoves { from_node, from_disk, to_node, to_disk, chunks, bytes }
     });
-    wire::BalanceStatus {
-        paused: moves.evenness.is_paused,
-        fullest_permille: moves.evenness.fullest,
-        emptiest_permille: moves.evenness.emptiest,
-        uneven_bytes: moves.evenness.uneven_bytes,
-        moves: flows.collect(),
-    }
+    wire::BalanceStatus { moves: flows.collect(), ..moves.evenness.clone() }
 }
 
 /// Returns why this cluster accepts no new files, or an empty string if it does.

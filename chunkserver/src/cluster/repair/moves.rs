@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use common::ids::{AttemptId, NodeId};
 use common::time::Instant;
+use proto::names::v1::BalanceStatus;
 
 /// Where a planned copy goes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,28 +30,18 @@ pub(crate) struct Move {
     pub(crate) is_taken: bool,
 }
 
-/// How evenly the disks are filled.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct BalanceSummary {
-    pub(crate) is_paused: bool,
-    /// Space utilization of the fullest and the emptiest disk, in thousandths.
-    pub(crate) fullest: u32,
-    pub(crate) emptiest: u32,
-    /// Approximate bytes that must move to balance all disks.
-    pub(crate) uneven_bytes: u64,
-}
-
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Moves {
     /// Moves in progress. While rebalancing is paused, the moves that would be made.
     pub(crate) planned: BTreeMap<AttemptId, Move>,
-    pub(crate) evenness: BalanceSummary,
+    /// How evenly the disks are filled. Its list of moves is empty.
+    pub(crate) evenness: BalanceStatus,
 }
 
 impl Moves {
     /// Returns the chunks that `node` may copy to its disks now, and the disk for each.
     pub(crate) fn waiting_for(&self, node: NodeId) -> BTreeMap<AttemptId, i64> {
-        let waits = |planned: &Move| !self.evenness.is_paused && planned.node == node && !planned.is_taken;
+        let waits = |planned: &Move| !self.evenness.paused && planned.node == node && !planned.is_taken;
         let waiting = self.planned.iter().filter(|(_, planned)| waits(planned));
         waiting.map(|(attempt, planned)| (*attempt, planned.to)).collect()
     }

@@ -15,6 +15,7 @@ use std::time::Duration;
 use common::ids::{AttemptId, NodeId, ReplicaId};
 use common::time::Instant;
 use proto::erasure::chunk_of;
+use proto::names::v1::RepairStep;
 
 const WAITING_MAX: usize = 100_000;
 /// How long a lease lasts without renewal.
@@ -121,18 +122,6 @@ pub(crate) struct Backlog {
     pub(crate) rate: u64,
     /// Whether some chunk is under-replicated although every eligible node has a copy.
     pub(crate) needs_nodes: bool,
-}
-
-/// A group of chunks with the same number of copies and the same replication factor.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct PlanStep {
-    pub(crate) copies: u32,
-    pub(crate) wanted: u32,
-    pub(crate) chunks: u64,
-    /// Total bytes of the copies to make.
-    pub(crate) bytes: u64,
-    /// No copy can be read, or no node can hold another.
-    pub(crate) is_blocked: bool,
 }
 
 impl RepairQueue {
@@ -360,14 +349,14 @@ impl RepairQueue {
     }
 
     /// Groups the chunks by urgency, in the order in which they are copied. Those that cannot be copied come last.
-    pub(crate) fn plan(&self) -> Vec<PlanStep> {
+    pub(crate) fn plan(&self) -> Vec<RepairStep> {
         let leased = self.leases.values().map(|lease| &lease.deficit).filter(|deficit| deficit.missing > 0);
         let possible =
             self.waiting.values().chain(self.deferred.values()).chain(leased).map(|deficit| (false, deficit));
         let mut steps = BTreeMap::new();
         for (is_blocked, deficit) in possible.chain(self.stuck.values().map(|deficit| (true, deficit))) {
             let ReplicaDeficit { copies, wanted, .. } = *deficit;
-            let empty = PlanStep { copies, wanted, chunks: 0, bytes: 0, is_blocked };
+            let empty = RepairStep { copies, wanted, chunks: 0, bytes: 0, blocked: is_blocked };
             let step = steps.entry((is_blocked, copies, wanted)).or_insert(empty);
             step.chunks += 1;
             step.bytes += deficit.length * u64::from(deficit.missing);
@@ -436,7 +425,7 @@ mod tests {
         let backlog = queue.backlog(now);
         assert_eq!(backlog, Backlog { chunks: 2, at_risk: 2, bytes: 40, ..Backlog::default() });
         assert_eq!(queue.unreadable(), [attempt(3)]);
-        let plan: Vec<_> = queue.plan().iter().map(|step| (step.copies, step.bytes, step.is_blocked)).collect();
+        let plan: Vec<_> = queue.plan().iter().map(|step| (step.copies, step.bytes, step.blocked)).collect();
         assert_eq!(plan, [(1, 10, false), (2, 20, false), (0, 10, true)]);
         queue.forget_stuck();
         assert_eq!(queue.backlog(now).chunks, 1);

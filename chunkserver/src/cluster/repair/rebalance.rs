@@ -22,12 +22,13 @@ use common::lifecycle::Replica;
 use common::time::Instant;
 use proto::erasure::chunk_of;
 use proto::error::RpcError;
+use proto::names::v1::BalanceStatus;
 use rusqlite::Connection;
 use server::background::Step;
 
 use super::chunk_copies::read_with_copies;
 use super::misplaced::{self, Scan};
-use super::moves::{BalanceSummary, Move};
+use super::moves::Move;
 use super::surplus::{Surplus, drop_verified};
 use super::survey::{Page, ScanCursor, read_page};
 use crate::cluster::core::balance::{self, Balance, ChunkCopies, DiskUse};
@@ -274,12 +275,13 @@ fn progress(copies: &[Copy], planned: &Move) -> Progress {
     }
 }
 
-fn summarize_balance(disks: &BTreeMap<i64, DiskUse>, is_paused: bool) -> BalanceSummary {
+fn summarize_balance(disks: &BTreeMap<i64, DiskUse>, is_paused: bool) -> BalanceStatus {
     let shares = || disks.values().map(|one| u32::try_from(one.used_share() / 1_000).unwrap_or(u32::MAX));
-    BalanceSummary {
-        is_paused,
-        fullest: shares().max().unwrap_or_default(),
-        emptiest: shares().min().unwrap_or_default(),
+    BalanceStatus {
+        paused: is_paused,
+        fullest_permille: shares().max().unwrap_or_default(),
+        emptiest_permille: shares().min().unwrap_or_default(),
         uneven_bytes: balance::uneven_bytes(disks),
+        moves: Vec::new(),
     }
 }

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use common::ids::NodeId;
 use common::time::Instant;
 use parking_lot::Mutex;
+use proto::names::v1::RepairStep;
 use tokio::sync::Notify;
 
 use super::conversions::Conversions;
@@ -21,7 +22,7 @@ use super::damage_log::DamageLog;
 use super::findings::Findings;
 use super::hot_chunks::HotChunks;
 use super::moves::Moves;
-use super::queue::{Backlog, PlanStep, QueuePosition, RepairQueue};
+use super::queue::{Backlog, QueuePosition, RepairQueue};
 use crate::cluster::core::reported_copies::ReportedCopies;
 use crate::cluster::core::verifications::Verifications;
 
@@ -68,7 +69,7 @@ pub(crate) struct RepairReport {
     pub(crate) backlog: Backlog,
     /// Whether repair is still trying to restore a chunk that has only damaged copies.
     pub(crate) is_recovering: bool,
-    pub(crate) plan: Vec<PlanStep>,
+    pub(crate) plan: Vec<RepairStep>,
     pub(crate) damage: DamageLog,
     pub(crate) moves: Moves,
 }

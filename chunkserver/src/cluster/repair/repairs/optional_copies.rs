@@ -8,14 +8,15 @@ use common::ids::{AttemptId, NodeId};
 use common::time::{ClusterTime, Instant};
 use proto::erasure::Code;
 use proto::erasure::v1::{ClusterReport, Tolerance};
+use proto::names::v1::BalanceStatus;
 
 use super::Repairs;
-use crate::cluster::repair::moves::{BalanceSummary, CopyTarget, Move};
+use crate::cluster::repair::moves::{CopyTarget, Move};
 use crate::cluster::store::overview::Overview;
 
 /// Rebalancing moves.
 impl Repairs {
-    pub(crate) fn record_balance(&self, summary: BalanceSummary) {
+    pub(crate) fn record_balance(&self, summary: BalanceStatus) {
         self.state.lock().moves.evenness = summary;
     }
 
