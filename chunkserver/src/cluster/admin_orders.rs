@@ -36,7 +36,7 @@ pub(crate) async fn execute(
     let done = match order.order {
         Some(Order::Repair(repair)) => set_repair(cluster, leadership, repair).await.map(|()| String::new()),
         Some(Order::Node(node)) => execute_node_order(cluster, leadership, node).await,
-        None => Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, "this build does not support the order")),
+        None => Err(unsupported_error()),
     };
     let (plan, refused) = match done {
         Ok(plan) => (plan, None),
@@ -131,9 +131,7 @@ async fn execute_node_order(
             }
             NodeMove::Leave
         }
-        NodeVerb::Unspecified => {
-            return Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, "this build does not support the order"));
-        }
+        NodeVerb::Unspecified => return Err(unsupported_error()),
     };
     if order.dry_run {
         return Ok(plan);
@@ -171,7 +169,7 @@ async fn execute_disk_order(
             true
         }
         NodeVerb::Undrain => false,
-        _ => return Err(RpcError::new(Kind::Invalid, ErrorCode::Invalid, "this build does not support the order")),
+        _ => return Err(unsupported_error()),
     };
     if order.dry_run {
         return Ok(());
@@ -285,6 +283,10 @@ fn check_decommission(
         Some(why) => Err(needed(&why).hint("`dbfs status` shows the state of the others")),
         None => Ok(()),
     }
+}
+
+fn unsupported_error() -> RpcError {
+    RpcError::new(Kind::Invalid, ErrorCode::Invalid, "this build does not support the order")
 }
 
 fn retired_error(row: &NodeRow) -> RpcError {

@@ -27,6 +27,21 @@ impl Cluster {
         transitions.iter().copied().for_each(transition::after);
         Ok(reply.reply.unwrap_or(Reply::Done(wire::Done {})))
     }
+
+    /// Like [`Cluster::commit`], for a step of reclamation. Adds its result to the metrics.
+    pub(crate) async fn commit_reclaim(&self, epoch: Epoch, command: C) -> Result<wire::ReclaimedReply, RpcError> {
+        let Reply::Reclaimed(done) = self.commit(epoch, command).await? else { return Ok(Default::default()) };
+        for (step, count) in [
+            ("marked", done.marked),
+            ("spared", done.spared),
+            ("doomed", done.doomed),
+            ("dropped", done.dropped),
+            ("versions_gone", done.versions_gone),
+        ] {
+            self.metrics.reclaimed.with_label_values(&[step]).inc_by(count.into());
+        }
+        Ok(done)
+    }
 }
 
 struct Effects {

@@ -34,7 +34,6 @@ const LOOKUPS_PER_THREAD: u32 = 2;
 /// How long a lookup waits for admission.
 const LOOKUP_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// The components of a [`Cluster`].
 pub(crate) struct Parts {
     pub(crate) group: Group<ClusterMachine>,
     pub(crate) config: Arc<Config>,

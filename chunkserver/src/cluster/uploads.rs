@@ -224,7 +224,6 @@ impl Uploads {
         known.ended.retain(|ended| *ended > rows_up_to);
     }
 
-    /// Returns the number of open uploads.
     pub(crate) fn count(&self) -> usize {
         self.state.lock().open.count()
     }

@@ -278,7 +278,6 @@ impl Installation {
         self.nodes.iter().position(|node| node.config.listen.control == control).unwrap()
     }
 
-    /// The id of the leader.
     pub(crate) fn leader_id(&self) -> u64 {
         self.names.received(|received| received.status.as_ref().unwrap().leader_node_id.unwrap())
     }

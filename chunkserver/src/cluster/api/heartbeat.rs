@@ -16,7 +16,6 @@ use consensus::Member;
 use proto::bulk::link::Outage;
 use proto::cluster_log::v1 as log;
 use proto::cluster_log::v1::command::Command as C;
-use proto::cluster_log::v1::reply::Reply;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as names;
 use proto::nodes::v1 as wire;
@@ -233,9 +232,7 @@ async fn commit_replica_reports(
     if !dropped.is_empty() {
         let replicas = id_list::encode(dropped.into_iter().map(ReplicaId::to_bytes));
         let command = log::ChunksDropped { node_id: request.node_id, replicas };
-        if let Reply::Reclaimed(done) = cluster.commit(leadership.epoch, C::ChunksDropped(command)).await? {
-            cluster.count_reclaimed(done);
-        }
+        cluster.commit_reclaim(leadership.epoch, C::ChunksDropped(command)).await?;
     }
     leadership.tiers.lock().suspects.add(&request.unreadable_objects);
     leadership.repairs.record_hot(id_list::decode(&request.hot_attempts), cluster.clock.now());
@@ -256,20 +253,6 @@ async fn commit_replica_reports(
         }
     }
     Ok(())
-}
-
-impl Cluster {
-    pub(crate) fn count_reclaimed(&self, done: log::ReclaimedReply) {
-        for (step, count) in [
-            ("marked", done.marked),
-            ("spared", done.spared),
-            ("doomed", done.doomed),
-            ("dropped", done.dropped),
-            ("versions_gone", done.versions_gone),
-        ] {
-            self.metrics.reclaimed.with_label_values(&[step]).inc_by(count.into());
-        }
-    }
 }
 
 /// Returns the replicas that `node` must drop now.

@@ -204,7 +204,6 @@ pub(crate) fn node_location(node: &NodeRow, state: wire::ReplicaState) -> wire::
     }
 }
 
-/// Converts a node's state to its wire form.
 pub(crate) const fn node_state(state: Node) -> names::NodeState {
     match state {
         Node::Joining => names::NodeState::Joining,

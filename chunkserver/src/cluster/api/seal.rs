@@ -86,22 +86,18 @@ pub(crate) async fn seal_as(
         }
     }
     let (sealed, content) = try_seal(&cluster, &leadership, &ticket, open, request, Arc::new(kept)).await?;
+    if matches!(sealed.result(), Sealed::Now | Sealed::Before | Sealed::Otherwise | Sealed::Abandoned) {
+        leadership.uploads.record_end(upload, cluster.clock.now());
+    }
     match sealed.result() {
         Sealed::Now | Sealed::Before => {
-            leadership.uploads.record_end(upload, cluster.clock.now());
             if let Some(content) = &content {
                 leadership.unpublished.add(content.sealed);
             }
             outcome::wait(&cluster, decided, upload.version(), content, wait_millis).await
         }
-        Sealed::Otherwise => {
-            leadership.uploads.record_end(upload, cluster.clock.now());
-            Err(sealed_with_other_content(upload))
-        }
-        Sealed::Abandoned => {
-            leadership.uploads.record_end(upload, cluster.clock.now());
-            Ok(reply(Outcome::Abandoned(wire::Abandoned {})))
-        }
+        Sealed::Otherwise => Err(sealed_with_other_content(upload)),
+        Sealed::Abandoned => Ok(reply(Outcome::Abandoned(wire::Abandoned {}))),
         Sealed::NeedChunks => Ok(reply(Outcome::Need(wire::NeedChunks { indices: sealed.need }))),
         Sealed::Unknown | Sealed::Malformed | Sealed::Unspecified => {
             let message =

@@ -35,7 +35,6 @@ enum Position {
 
 const START: Position = Position::Manifests(VersionId::new(0), 0);
 
-/// The result of one step.
 struct StepResult {
     contradictions: Vec<String>,
     unreplicated: u64,

@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use common::ids::ReplicaId;
 use common::lifecycle::Replica;
-use proto::cluster_log::v1::ForgetReplicas;
-use proto::cluster_log::v1::{command::Command as C, reply::Reply};
+use proto::cluster_log::v1::{ForgetReplicas, command::Command as C};
 use proto::error::RpcError;
 use rusqlite::Connection;
 use server::background::Step;
@@ -77,8 +76,5 @@ async fn forget_lost_replicas(
         replicas_max: PAGE,
         replicas: id_list::encode(useless.into_iter().map(ReplicaId::to_bytes)),
     };
-    if let Reply::Reclaimed(done) = cluster.commit(leadership.epoch, C::ForgetReplicas(command)).await? {
-        cluster.count_reclaimed(done);
-    }
-    Ok(())
+    cluster.commit_reclaim(leadership.epoch, C::ForgetReplicas(command)).await.map(drop)
 }

@@ -3,15 +3,13 @@
 //! loop also deletes the rows of replicas on nodes that are gone.
 
 use common::ids::AttemptId;
-use proto::cluster_log::v1::{DoomChunks, ForgetReplicas, MarkVersions, ReclaimedReply};
-use proto::cluster_log::v1::{command::Command as C, reply::Reply};
+use proto::cluster_log::v1::{DoomChunks, ForgetReplicas, MarkVersions, command::Command as C};
 use proto::error::RpcError;
 use server::background::Step;
 
-use crate::cluster::leadership::Leadership;
+use crate::cluster::Leader;
 use crate::cluster::store::safeguard::{self, Target};
 use crate::cluster::store::{chunk, node, version};
-use crate::cluster::{Cluster, Leader};
 use crate::id_list;
 
 /// Limit on versions in one command.
@@ -51,14 +49,14 @@ pub(super) async fn run_batch(Leader { cluster, leadership }: Leader) -> Result<
             chunks_max: CHUNKS_PER_COMMAND_MAX,
             undo_window_millis: cluster.config.timings.mark_undo_window.as_millis(),
         };
-        commit_step(&cluster, &leadership, C::MarkVersions(command)).await?;
+        cluster.commit_reclaim(leadership.epoch, C::MarkVersions(command)).await?;
     }
     if !marked_past_deadline.is_empty() {
         let command = DoomChunks {
             attempts: id_list::encode(marked_past_deadline.into_iter().map(AttemptId::to_bytes)),
             drop_delay_millis: cluster.config.timings.drop_delay.as_millis(),
         };
-        let done = commit_step(&cluster, &leadership, C::DoomChunks(command)).await?;
+        let done = cluster.commit_reclaim(leadership.epoch, C::DoomChunks(command)).await?;
         tracing::info!(
             doomed = done.doomed,
             spared = done.spared,
@@ -68,18 +66,9 @@ pub(super) async fn run_batch(Leader { cluster, leadership }: Leader) -> Result<
     if let Some(node) = gone {
         let command =
             ForgetReplicas { node_id: node.get(), replicas_max: REPLICAS_PER_COMMAND_MAX, replicas: Vec::new() };
-        commit_step(&cluster, &leadership, C::ForgetReplicas(command)).await?;
+        cluster.commit_reclaim(leadership.epoch, C::ForgetReplicas(command)).await?;
         // This may reveal under-replicated chunks.
         leadership.repairs.request_survey();
     }
     Ok(if more { Step::More } else { Step::Idle })
-}
-
-async fn commit_step(cluster: &Cluster, leadership: &Leadership, command: C) -> Result<ReclaimedReply, RpcError> {
-    let done = match cluster.commit(leadership.epoch, command).await? {
-        Reply::Reclaimed(done) => done,
-        _ => ReclaimedReply::default(),
-    };
-    cluster.count_reclaimed(done);
-    Ok(done)
 }

@@ -168,21 +168,16 @@ async fn abort(cluster: &Cluster, leadership: &Leadership, aborted: Vec<u64>) ->
     if aborted.is_empty() {
         return Ok(());
     }
-    let uploads: Vec<UploadId> = aborted.into_iter().take(BATCH_MAX).map(UploadId::new).collect();
-    let asked = uploads.clone();
-    let sealed = cluster
-        .read_local(move |connection| {
-            let mut sealed = Vec::new();
-            for upload in asked {
-                let row = upload::find(connection, upload)?;
-                if row.is_some_and(|row| row.state == Upload::Sealed) {
-                    sealed.push(upload);
-                }
+    let unsealed = move |tables: &rusqlite::Connection| {
+        let mut open = Vec::new();
+        for upload in aborted.into_iter().take(BATCH_MAX).map(UploadId::new) {
+            if upload::find(tables, upload)?.is_none_or(|row| row.state != Upload::Sealed) {
+                open.push(upload);
             }
-            Ok(sealed)
-        })
-        .await?;
-    let open: Vec<UploadId> = uploads.into_iter().filter(|upload| !sealed.contains(upload)).collect();
+        }
+        Ok(open)
+    };
+    let open = cluster.read_local(unsealed).await?;
     for batch in open.chunks(ABANDONS_PER_COMMAND_MAX) {
         let upload_ids = batch.iter().map(|upload| upload.get()).collect();
         let command = log::AbandonUploads { upload_ids, silent_since_millis: None };

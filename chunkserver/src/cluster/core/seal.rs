@@ -68,7 +68,6 @@ pub(crate) enum Verdict {
 /// Why the claim can never be sealed as it is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum Refusal {
-    /// More chunks than a version may have.
     #[error("{count} chunks exceed the limit of {CHUNKS_PER_VERSION_MAX} per version")]
     TooManyChunks { count: usize },
     /// The receipts are not exactly one per chunk, in order.
@@ -81,20 +80,13 @@ pub(crate) enum Refusal {
     },
     #[error("chunk {index} has no receipt and is not kept")]
     Missing { index: u32 },
-    /// A receipt of another upload.
     #[error("the receipt for chunk {index} belongs to another upload")]
     Foreign { index: u32 },
     /// A copy on the receipt has a wrong authentication code.
     #[error("the receipt for chunk {index} is not genuine")]
     Forged { index: u32 },
-    /// A chunk has a wrong length.
     #[error("chunk {index} has {length} bytes; expected {chunk_bytes} (the last may be shorter, but not empty)")]
-    Length {
-        index: u32,
-        length: u64,
-        /// The expected length.
-        chunk_bytes: u64,
-    },
+    Length { index: u32, length: u64, chunk_bytes: u64 },
     /// The lengths do not add up to the claimed size.
     #[error("the chunks have {found} bytes in all, not {claimed}")]
     Size {
@@ -109,7 +101,6 @@ pub(crate) enum Refusal {
         ByteCount::new(*.size_max)
     )]
     OverReservation { size: u64, size_max: u64 },
-    /// The file's digest does not match the digests of its chunks.
     #[error("the file's digest does not match the digests of its chunks")]
     Digest,
 }
@@ -129,7 +120,6 @@ impl Refusal {
         }
     }
 
-    /// The stable error code.
     pub(crate) const fn code(self) -> ErrorCode {
         match self {
             Refusal::TooManyChunks { .. } => ErrorCode::TooManyChunks,

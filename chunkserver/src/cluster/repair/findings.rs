@@ -39,7 +39,6 @@ pub(crate) struct MisplacedCount {
     pub(crate) chunks: u64,
 }
 
-/// How far the survey has come.
 pub(crate) struct SurveyProgress {
     /// Whether the scan for chunks with too few stored replicas is complete.
     pub(crate) has_scanned: bool,

@@ -26,7 +26,6 @@ use proto::names::v1::BalanceStatus;
 use rusqlite::Connection;
 use server::background::Step;
 
-use super::chunk_copies::read_with_copies;
 use super::misplaced::{self, Scan};
 use super::moves::Move;
 use super::surplus::{Surplus, drop_verified};
@@ -228,15 +227,9 @@ async fn advance_moves(
     if planned.is_empty() {
         return Ok(false);
     }
-    let (attempts, judged): (Vec<AttemptId>, _) = (planned.keys().copied().collect(), Arc::clone(topology));
-    let copies_of = move |tables: &Connection| {
-        let one = |attempt| {
-            let found = read_with_copies(tables, &judged, attempt)?;
-            Ok((attempt, found.map(|(_, copies)| copies).unwrap_or_default()))
-        };
-        attempts.into_iter().map(one).collect::<rusqlite::Result<BTreeMap<_, _>>>()
-    };
-    let found = cluster.scan_local(copies_of).await?;
+    let attempts = planned.keys().copied().collect();
+    let page = read_page(cluster, topology, move |_| Ok(attempts)).await?;
+    let found: BTreeMap<_, _> = page.chunks.into_iter().map(|(chunk, copies)| (chunk.attempt, copies)).collect();
     let now = cluster.clock.now();
     let mut surplus = Vec::new();
     let mut ended = Vec::new();

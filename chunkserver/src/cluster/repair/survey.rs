@@ -507,9 +507,7 @@ pub(super) async fn read_page(
             };
             let mut chunks = Vec::with_capacity(attempts.len());
             for attempt in attempts {
-                if let Some(found) = read_with_copies(tables, &topology, attempt)? {
-                    chunks.push(found);
-                }
+                chunks.extend(read_with_copies(tables, &topology, attempt)?);
             }
             Ok(Page { chunks, next })
         })

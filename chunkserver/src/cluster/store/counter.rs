@@ -42,7 +42,6 @@ pub(crate) const TIER_OBJECT_ADOPTED_LATE: Counter = Counter("tier_object_adopte
 pub(crate) const USES_ERASURE: Counter = Counter("uses_erasure");
 /// When the last drop or retry that a conversion has ordered is due.
 pub(crate) const CONVERSION_SETTLES: Counter = Counter("conversion_settles_millis");
-/// The number of open uploads.
 pub(crate) const UPLOADS_OPEN: Counter = Counter("uploads_open");
 /// Chunks that are live or marked.
 pub(crate) const CHUNKS: Counter = Counter("chunks");
@@ -53,42 +52,17 @@ pub(crate) const SHORT_CHUNKS: Counter = Counter("short_chunks");
 /// The highest assigned replica generation, as an offset from `Generation::FIRST` (the generation that uploads write).
 pub(crate) const GENERATION: Counter = Counter("generation");
 /// 1 while repair is paused.
-const REPAIR_PAUSED: Counter = Counter("repair_paused");
+pub(super) const REPAIR_PAUSED: Counter = Counter("repair_paused");
 /// 1 while rebalancing is paused.
-const REBALANCE_PAUSED: Counter = Counter("rebalance_paused");
+pub(super) const REBALANCE_PAUSED: Counter = Counter("rebalance_paused");
 /// 1 while scrubbing is paused.
-const SCRUB_PAUSED: Counter = Counter("scrub_paused");
+pub(super) const SCRUB_PAUSED: Counter = Counter("scrub_paused");
 /// When the operator last ordered an immediate scrub; 0 if that order was cancelled.
-const SCRUB_ORDERED: Counter = Counter("scrub_ordered_millis");
+pub(super) const SCRUB_ORDERED: Counter = Counter("scrub_ordered_millis");
 /// The operator has confirmed node deaths up to this time as real losses.
-const LOSSES_ACCEPTED: Counter = Counter("losses_accepted_millis");
+pub(super) const LOSSES_ACCEPTED: Counter = Counter("losses_accepted_millis");
 /// The number of the names group's decisions that contradict this cluster's log.
 pub(crate) const CONTRADICTIONS: Counter = Counter("contradictions");
-
-/// Returns the time up to which the operator has confirmed node deaths as real losses.
-pub(crate) fn losses_accepted(tables: &Connection) -> rusqlite::Result<ClusterTime> {
-    LOSSES_ACCEPTED.get(tables).map(ClusterTime::from_millis)
-}
-
-/// Whether the operator has paused repair.
-pub(crate) fn repair_paused(tables: &Connection) -> rusqlite::Result<bool> {
-    Ok(REPAIR_PAUSED.get(tables)? > 0)
-}
-
-/// Whether the operator has paused rebalancing.
-pub(crate) fn rebalance_paused(tables: &Connection) -> rusqlite::Result<bool> {
-    Ok(REBALANCE_PAUSED.get(tables)? > 0)
-}
-
-/// Whether the operator has paused scrubbing.
-pub(crate) fn scrub_paused(tables: &Connection) -> rusqlite::Result<bool> {
-    Ok(SCRUB_PAUSED.get(tables)? > 0)
-}
-
-/// Returns when the operator last ordered an immediate scrub.
-pub(crate) fn scrub_ordered(tables: &Connection) -> rusqlite::Result<ClusterTime> {
-    SCRUB_ORDERED.get(tables).map(ClusterTime::from_millis)
-}
 
 /// Pauses or resumes repair, rebalancing and scrubbing. If the order says so, also records that the operator accepts
 /// node deaths up to `now` as real losses, or accepts chunks that the cluster never planned.

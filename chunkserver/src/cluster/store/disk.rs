@@ -10,7 +10,6 @@ use rusqlite::{Connection, params};
 
 use super::counter;
 
-/// The kind of storage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum DiskKind {
     /// A data directory of a node.

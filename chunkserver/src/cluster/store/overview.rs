@@ -40,11 +40,11 @@ impl Overview {
     pub(crate) fn read(tables: &Connection) -> rusqlite::Result<Self> {
         Ok(Self {
             keys: key::all(tables)?,
-            repair_paused: counter::repair_paused(tables)?,
-            rebalance_paused: counter::rebalance_paused(tables)?,
-            scrub_paused: counter::scrub_paused(tables)?,
-            scrub_ordered: counter::scrub_ordered(tables)?,
-            losses_accepted: counter::losses_accepted(tables)?,
+            repair_paused: counter::REPAIR_PAUSED.get(tables)? > 0,
+            rebalance_paused: counter::REBALANCE_PAUSED.get(tables)? > 0,
+            scrub_paused: counter::SCRUB_PAUSED.get(tables)? > 0,
+            scrub_ordered: ClusterTime::from_millis(counter::SCRUB_ORDERED.get(tables)?),
+            losses_accepted: ClusterTime::from_millis(counter::LOSSES_ACCEPTED.get(tables)?),
             chunks: counter::CHUNKS.get(tables)?,
             short_chunks: super::chunk::count_under_replicated(tables)?,
             uploads_open: counter::UPLOADS_OPEN.get(tables)?,

@@ -162,7 +162,6 @@ impl ClusterTopology {
         })
     }
 
-    /// The disks of `node`.
     pub(crate) fn disks_of(&self, node: NodeId) -> impl Iterator<Item = &DiskRow> {
         self.disks.values().filter(move |disk| disk.node == node)
     }

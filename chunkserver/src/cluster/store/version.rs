@@ -28,7 +28,6 @@ raft_server::row! {
         pub(crate) digest: Digest,
         /// Length of every chunk but the last.
         pub(crate) chunk_bytes: u64,
-        /// Number of chunks.
         pub(crate) chunk_count: u32,
         /// Wall clock of the leader that sealed it.
         pub(crate) modified: WallTime = modified_wall_millis,

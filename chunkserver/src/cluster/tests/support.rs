@@ -196,7 +196,6 @@ impl Member {
         self.send_heartbeat_with(&[DISK], &[]).await
     }
 
-    /// Builds a heartbeat of this node.
     pub(super) fn heartbeat_request(&self, disks: &[DiskId], dropped: &[ReplicaId]) -> nodes::HeartbeatRequest {
         nodes::HeartbeatRequest {
             cluster_id: self.cluster_id().bytes().to_vec().into(),

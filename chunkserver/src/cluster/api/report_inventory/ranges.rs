@@ -16,41 +16,24 @@ use crate::cluster::leadership::Leadership;
 use crate::cluster::store::{disk, replica_range};
 use crate::replica_sum::ReplicaSum;
 
-/// The ranges that a request names.
-struct ListedRanges {
-    node: NodeId,
-    disk: DiskId,
-    /// The first attempt id of the range that precedes `ranges`.
-    after: Option<AttemptId>,
-    ranges: Vec<(AttemptId, ReplicaSum)>,
-}
-
-impl TryFrom<&wire::InventoryRequest> for ListedRanges {
-    type Error = ParseIdError;
-    fn try_from(request: &wire::InventoryRequest) -> Result<Self, ParseIdError> {
-        let range = |range: &wire::ReplicaRange| {
-            let sum = ReplicaSum { replicas: range.replicas.into(), hashes: range.hashes };
-            Ok((AttemptId::try_from(range.first.as_ref())?, sum))
-        };
-        let after = Some(&request.after).filter(|after| !after.is_empty());
-        Ok(Self {
-            node: NodeId::new(request.node_id),
-            disk: DiskId::try_from(request.disk_id.as_ref())?,
-            after: after.map(|after| AttemptId::try_from(after.as_ref())).transpose()?,
-            ranges: request.ranges.iter().map(range).collect::<Result<_, ParseIdError>>()?,
-        })
-    }
-}
-
 pub(super) async fn compare(
     cluster: &Cluster,
     leadership: &Leadership,
     request: &wire::InventoryRequest,
 ) -> Result<wire::InventoryReply, RpcError> {
-    let listed = ListedRanges::try_from(request);
-    let listed = listed.map_err(|error| RpcError::new(Kind::Invalid, ErrorCode::Invalid, error.to_string()))?;
-    let compare = move |tables: &Connection| match disk::find_present(tables, listed.node, listed.disk)? {
-        Some(disk) => replica_range::matching_ranges(tables, disk, listed.after, &listed.ranges),
+    let invalid = |error: ParseIdError| RpcError::new(Kind::Invalid, ErrorCode::Invalid, error.to_string());
+    let node = NodeId::new(request.node_id);
+    let id = DiskId::try_from(request.disk_id.as_ref()).map_err(invalid)?;
+    // The first attempt id of the range that precedes the listed ones.
+    let after = (!request.after.is_empty()).then(|| AttemptId::try_from(request.after.as_ref()));
+    let after = after.transpose().map_err(invalid)?;
+    let mut ranges = Vec::new();
+    for range in &request.ranges {
+        let first = AttemptId::try_from(range.first.as_ref()).map_err(invalid)?;
+        ranges.push((first, ReplicaSum { replicas: range.replicas.into(), hashes: range.hashes }));
+    }
+    let compare = move |tables: &Connection| match disk::find_present(tables, node, id)? {
+        Some(disk) => replica_range::matching_ranges(tables, disk, after, &ranges),
         None => Ok(Vec::new()),
     };
     let equal_ranges = cluster.scan(compare).await?;

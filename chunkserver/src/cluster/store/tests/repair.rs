@@ -8,6 +8,7 @@ use wire::reply::Reply;
 
 use super::log::{Log, attempt, attempt_bytes, chunk as sealed_chunk, replica, replica_bytes};
 use crate::cluster::repair::chunk_copies::{deficit, read_with_copies};
+use crate::cluster::store::overview::Overview;
 use crate::cluster::store::topology::ClusterTopology;
 use crate::cluster::store::{chunk, counter, disk, replica as replicas};
 
@@ -217,25 +218,14 @@ fn unreferenced_chunk_is_not_copied_and_its_copies_are_dropped() {
     assert_eq!(copies(&log, 1), [1, 2, 3].map(|disk| (disk, Replica::Leaving)));
     log.now += 1_000;
     assert_eq!(log.drop_orders(3), [copy(1, generation)]);
-    assert_eq!(counter::losses_accepted(&log.connection).unwrap().as_millis(), 0);
-    let set = |paused, accept_losses, rebalance_paused| {
-        let (scrub_paused, scrub_now) = (rebalance_paused, accept_losses);
-        C::SetRepair(wire::SetRepair {
-            paused,
-            accept_losses,
-            rebalance_paused,
-            scrub_paused,
-            scrub_now,
-            ..wire::SetRepair::default()
-        })
-    };
-    log.apply(set(Some(true), true, None));
-    log.apply(set(None, false, Some(true)));
-    assert!(counter::repair_paused(&log.connection).unwrap());
-    assert!(counter::rebalance_paused(&log.connection).unwrap());
-    assert!(counter::scrub_paused(&log.connection).unwrap());
-    assert_eq!(counter::scrub_ordered(&log.connection).unwrap().as_millis(), log.now);
-    assert_eq!(counter::losses_accepted(&log.connection).unwrap().as_millis(), log.now);
+    assert_eq!(log.counter(counter::LOSSES_ACCEPTED), 0);
+    let none = wire::SetRepair::default();
+    log.apply(C::SetRepair(wire::SetRepair { paused: Some(true), accept_losses: true, scrub_now: true, ..none }));
+    log.apply(C::SetRepair(wire::SetRepair { rebalance_paused: Some(true), scrub_paused: Some(true), ..none }));
+    let overview = Overview::read(&log.connection).unwrap();
+    assert!(overview.repair_paused && overview.rebalance_paused && overview.scrub_paused);
+    assert_eq!(overview.scrub_ordered.as_millis(), log.now);
+    assert_eq!(overview.losses_accepted.as_millis(), log.now);
     assert!(replicas::attempts_on(&log.connection, 3, None, 9).unwrap() == [attempt(1)]);
 }
 
