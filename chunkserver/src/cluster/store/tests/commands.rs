@@ -23,6 +23,14 @@ fn is_ended(reply: &Reply) -> bool {
     matches!(reply, Reply::Opened(opened) if opened.result() == Opened::Ended)
 }
 
+/// The seal of an upload that only its leader knows, with the one attempt `sequence`.
+fn seal_without_row(upload: u64, number: u64, sequence: u64) -> C {
+    let C::Seal(seal) = seal(upload, ClusterUploadSeq::new(number), vec![chunk(sequence, &[1, 2])]) else {
+        unreachable!("a seal");
+    };
+    C::Seal(wire::Seal { chunk_bytes: Some(8192), ..seal })
+}
+
 #[test]
 fn opening_twice_gives_the_same_number() {
     let mut log = Log::new();
@@ -112,27 +120,21 @@ fn a_seal_records_an_upload_that_only_its_leader_knew() {
     let mut log = Log::with_nodes(2);
     let reserved = log.apply(C::ReserveNumbers(wire::ReserveNumbers { count: 10 }));
     assert_eq!(reserved, Reply::Numbers(wire::NumbersReply { first: 1, last: 10 }));
-    let new = |upload, number, sequence| {
-        let C::Seal(seal) = seal(upload, ClusterUploadSeq::new(number), vec![chunk(sequence, &[1, 2])]) else {
-            unreachable!("a seal");
-        };
-        C::Seal(wire::Seal { chunk_bytes: Some(8192), ..seal })
-    };
-    assert_eq!(log.apply(new(7, 3, 1)), sealed(Sealed::Now));
-    assert_eq!(log.apply(new(7, 3, 1)), sealed(Sealed::Before));
+    assert_eq!(log.apply(seal_without_row(7, 3, 1)), sealed(Sealed::Now));
+    assert_eq!(log.apply(seal_without_row(7, 3, 1)), sealed(Sealed::Before));
     let row = upload::find(&log.connection, UploadId::new(7)).unwrap().unwrap();
     assert_eq!((row.state, row.number.get(), row.chunk_bytes), (Upload::Sealed, 3, 8192));
     assert_eq!(row.ended, None);
     assert_eq!(log.counter(counter::UPLOADS_OPEN), 0);
     // These seals are refused: one uses the sequence number of another upload, one uses a number that was never
     // reserved, and one requires an existing row.
-    assert_eq!(log.apply(new(8, 3, 2)), sealed(Sealed::Unknown));
-    assert_eq!(log.apply(new(8, 11, 2)), sealed(Sealed::Unknown));
+    assert_eq!(log.apply(seal_without_row(8, 3, 2)), sealed(Sealed::Unknown));
+    assert_eq!(log.apply(seal_without_row(8, 11, 2)), sealed(Sealed::Unknown));
     let plain = seal(8, ClusterUploadSeq::new(4), vec![chunk(2, &[1, 2])]);
     assert_eq!(log.apply(plain), sealed(Sealed::Unknown));
     // Abandoning this upload before it is sealed creates its row with a different sequence number.
     log.apply(abandon(&[9], None));
-    assert_eq!(log.apply(new(9, 5, 3)), sealed(Sealed::Abandoned));
+    assert_eq!(log.apply(seal_without_row(9, 5, 3)), sealed(Sealed::Abandoned));
     assert_eq!(log.open(10).get(), 12);
     assert_eq!(upload::highest_id(&log.connection).unwrap(), UploadId::new(10));
 }
@@ -141,13 +143,8 @@ fn a_seal_records_an_upload_that_only_its_leader_knew() {
 fn recorded_upload_keeps_its_reserved_number() {
     let mut log = Log::with_nodes(2);
     log.apply(C::ReserveNumbers(wire::ReserveNumbers { count: 10 }));
-    let lasting = |upload, number| {
-        C::OpenUpload(wire::OpenUpload {
-            upload_id: upload,
-            chunk_bytes: 4096,
-            open_max: 100,
-            upload_number: Some(number),
-        })
+    let lasting = |upload_id, number| {
+        C::OpenUpload(wire::OpenUpload { upload_id, chunk_bytes: 4096, open_max: 100, upload_number: Some(number) })
     };
     let mut number_of = |upload, given| number(&log.apply(lasting(upload, given))).unwrap().get();
     assert_eq!(number_of(1, 4), 4);
@@ -176,8 +173,7 @@ fn copies_on_unknown_or_absent_disks_are_asked_for_again() {
 
 #[test]
 fn outcomes_are_recorded_once_and_contradictions_counted() {
-    let mut log = Log::with_nodes(2);
-    log.open_and_seal(1, &[1]);
+    let mut log = Log::with_sealed(2, &[1]);
     log.open_and_seal(2, &[2]);
     let undecided = version::undecided(&log.connection, 10).unwrap();
     assert_eq!(undecided.len(), 2);
@@ -198,8 +194,7 @@ fn outcomes_are_recorded_once_and_contradictions_counted() {
 
 #[test]
 fn releases_are_recorded_without_gaps() {
-    let mut log = Log::with_nodes(2);
-    log.open_and_seal(1, &[1]);
+    let mut log = Log::with_sealed(2, &[1]);
     log.open_and_seal(2, &[2]);
     log.record_outcome(1, true);
     log.record_outcome(2, true);
@@ -216,8 +211,7 @@ fn releases_are_recorded_without_gaps() {
 
 #[test]
 fn released_version_is_reclaimed_in_stages() {
-    let mut log = Log::with_nodes(2);
-    log.open_and_seal(1, &[1, 2, 3]);
+    let mut log = Log::with_sealed(2, &[1, 2, 3]);
     log.record_outcome(1, true);
     log.release(&[(1, 1)]);
     assert_eq!(version::to_mark(&log.connection, 10).unwrap(), [VersionId::new(1)]);
@@ -249,8 +243,7 @@ fn released_version_is_reclaimed_in_stages() {
 
 #[test]
 fn live_chunk_is_kept_when_a_node_reports_it_dropped() {
-    let mut log = Log::with_nodes(2);
-    log.open_and_seal(1, &[1]);
+    let mut log = Log::with_sealed(2, &[1]);
     log.record_outcome(1, true);
     assert_eq!(log.report_dropped(1, &[1]), ReclaimedReply::default());
     assert_eq!(log.doom(&[1]), ReclaimedReply::default());
@@ -259,8 +252,7 @@ fn live_chunk_is_kept_when_a_node_reports_it_dropped() {
 
 #[test]
 fn a_shared_chunk_outlives_the_version_that_made_it() {
-    let mut log = Log::with_nodes(2);
-    log.open_and_seal(1, &[1, 2]);
+    let mut log = Log::with_sealed(2, &[1, 2]);
     log.record_outcome(1, true);
     log.open_and_seal(2, &[1, 3]);
     log.record_outcome(2, true);
@@ -281,8 +273,7 @@ fn a_shared_chunk_outlives_the_version_that_made_it() {
 
 #[test]
 fn seal_that_references_a_marked_chunk_keeps_it_live() {
-    let mut log = Log::with_nodes(2);
-    log.open_and_seal(1, &[1]);
+    let mut log = Log::with_sealed(2, &[1]);
     log.record_outcome(1, false);
     log.mark(1, 10);
     assert_eq!(log.chunk_state(1), Some(Chunk::Marked));
@@ -296,16 +287,14 @@ fn seal_that_references_a_marked_chunk_keeps_it_live() {
 
 #[test]
 fn a_seal_that_names_a_doomed_chunk_is_refused() {
-    let mut log = Log::with_nodes(2);
-    log.open_and_seal(1, &[1]);
+    let mut log = Log::with_sealed(2, &[1]);
     log.refuse_and_doom(1, &[1]);
     assert_eq!(log.open_and_seal(2, &[1]), need_chunks(&[0]));
 }
 
 #[test]
 fn known_chunk_with_another_length_or_digest_is_requested_again() {
-    let mut log = Log::with_nodes(2);
-    log.open_and_seal(1, &[1]);
+    let mut log = Log::with_sealed(2, &[1]);
     log.record_outcome(1, true);
     let number = log.open(2);
     let other = [
@@ -321,8 +310,7 @@ fn known_chunk_with_another_length_or_digest_is_requested_again() {
 /// Two nodes with chunks that the cluster never planned prove that its state was lost. A single node may be faulty.
 #[test]
 fn unplanned_chunks_on_two_nodes_suspend_reclaim_until_accepted() {
-    let mut log = Log::with_nodes(3);
-    log.open_and_seal(1, &[1]);
+    let mut log = Log::with_sealed(3, &[1]);
     log.record_outcome(1, false);
     log.mark(1, 10);
     log.now += 100;
@@ -369,8 +357,7 @@ fn node_states_follow_the_transition_table() {
 
 #[test]
 fn damaged_copies_do_not_count_any_more() {
-    let mut log = Log::with_nodes(2);
-    log.open_and_seal(1, &[1]);
+    let mut log = Log::with_sealed(2, &[1]);
     let command = C::SuspectReplicas(wire::SuspectReplicas {
         node_id: 2,
         replicas: vec![replica_bytes(1), replica_bytes(7), vec![0xff; 24].into()],
@@ -387,8 +374,7 @@ fn damaged_copies_do_not_count_any_more() {
 /// affect the new one.
 #[test]
 fn replica_report_affects_only_its_generation() {
-    let mut log = Log::with_nodes(2);
-    log.open_and_seal(1, &[1]);
+    let mut log = Log::with_sealed(2, &[1]);
     let copies = |log: &Log| replica::of_attempt(&log.connection, attempt(1)).unwrap();
     let first = copies(&log)[0];
     let second = ReplicaRow { generation: Generation::new(2), ..first };
@@ -443,15 +429,7 @@ fn ended_uploads_are_forgotten_once_the_supernodes_acknowledge_them() {
 fn a_forgotten_upload_is_never_begun_again() {
     let mut log = Log::with_nodes(2);
     log.apply(C::ReserveNumbers(wire::ReserveNumbers { count: 10 }));
-    let late_seal = |upload, number| {
-        C::Seal(wire::Seal {
-            chunk_bytes: Some(8192),
-            ..match seal(upload, ClusterUploadSeq::new(number), vec![chunk(upload, &[1, 2])]) {
-                C::Seal(seal) => seal,
-                other => panic!("{other:?}"),
-            }
-        })
-    };
+    let late_seal = |upload, number| seal_without_row(upload, number, upload);
     assert_eq!(log.apply(late_seal(5, 1)), sealed(Sealed::Now));
     log.record_outcome(5, false);
     assert_eq!(log.mark(5, 10).marked, 1);

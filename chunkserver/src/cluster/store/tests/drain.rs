@@ -7,7 +7,7 @@ use wire::reply::Reply;
 use wire::sealed_reply::Result as Sealed;
 
 use super::log::{Log, chunk, need_chunks, replica, seal, sealed};
-use super::repair::{begin, copies, copy, drop_surplus, end};
+use super::repair::{begin, copies, drop_surplus, replicate};
 use crate::cluster::store::{counter, disk};
 
 fn forget(log: &mut Log, node_id: u64, replicas_max: u32) -> wire::ReclaimedReply {
@@ -16,14 +16,12 @@ fn forget(log: &mut Log, node_id: u64, replicas_max: u32) -> wire::ReclaimedRepl
 
 #[test]
 fn drain_completes_only_after_the_copies_have_moved() {
-    let mut log = Log::with_nodes(3);
-    log.open_and_seal(1, &[1]);
+    let mut log = Log::with_sealed(3, &[1]);
     assert_eq!(log.move_node(2, wire::NodeMove::Drain), Some(Node::Draining));
     assert_eq!(begin(&mut log, 2, 1), 0, "a draining node receives no new copies");
     assert_eq!(log.move_node(2, wire::NodeMove::Empty), Some(Node::Draining), "the node's copy is still needed");
     assert_eq!(drop_surplus(&mut log, 2, replica(1)), Reply::Rows(0), "only one other copy exists");
-    let made = begin(&mut log, 3, 1);
-    end(&mut log, 3, copy(1, made), true);
+    replicate(&mut log, 3, 1);
     assert_eq!(drop_surplus(&mut log, 2, replica(1)), Reply::Rows(1));
     assert_eq!(log.move_node(2, wire::NodeMove::Empty), Some(Node::Drained));
 }
@@ -59,8 +57,7 @@ fn a_drain_outlasts_the_death_of_its_node() {
 
 #[test]
 fn replicas_of_a_gone_node_are_forgotten_in_batches() {
-    let mut log = Log::with_nodes(2);
-    log.open_and_seal(1, &[1, 2, 3]);
+    let mut log = Log::with_sealed(2, &[1, 2, 3]);
     log.open_and_seal(2, &[4]);
     log.refuse_and_doom(2, &[4]);
     log.report_dropped(1, &[4]);

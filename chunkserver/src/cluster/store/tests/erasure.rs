@@ -37,8 +37,7 @@ fn fragment(code: &str, number: u32) -> AttemptId {
 impl Log {
     /// Chunk 1 has replicas on the nodes 1 and 2.
     fn with_file() -> Self {
-        let mut log = Self::with_nodes(NODES);
-        log.open_and_seal(1, &[1]);
+        let mut log = Self::with_sealed(NODES, &[1]);
         log.record_outcome(1, true);
         log
     }

@@ -48,6 +48,13 @@ impl Log {
         log
     }
 
+    /// Like [`Log::with_nodes`], with version 1 sealed. Its `attempts` are on the nodes 1 and 2.
+    pub(super) fn with_sealed(nodes: u64, attempts: &[u64]) -> Self {
+        let mut log = Self::with_nodes(nodes);
+        log.open_and_seal(1, attempts);
+        log
+    }
+
     /// Applies a heartbeat of `node`. Returns its state.
     pub(super) fn apply_heartbeat(&mut self, node: u64, disks: &[u8]) -> Option<Node> {
         self.apply(C::NodeSeen(wire::NodeSeen {

@@ -3,16 +3,14 @@
 use common::ids::{AttemptId, ReplicaId};
 use common::time::Clock;
 
-use super::log::{Log, attempt, chunk, seal};
+use super::log::{Log, attempt, chunk};
 use crate::cluster::store::{disk, replica_range};
 use crate::replica_sum::{ReplicaSum, range_of};
 
 #[test]
 fn range_matches_only_with_equal_replicas_and_no_skipped_range() {
     let mut log = Log::with_nodes(1);
-    let upload = log.open(1);
-    let chunks = [5, 6, 2000, 9000].iter().map(|sequence| chunk(*sequence, &[1])).collect();
-    log.apply(seal(1, upload, chunks));
+    log.open_and_seal_with(2, 1, [5, 6, 2000, 9000].map(|sequence| chunk(sequence, &[1])).to_vec());
     let first = |sequence: u64| range_of(attempt(sequence));
     let range = |sequences: &&[u64]| -> (AttemptId, ReplicaSum) {
         let replicas = sequences.iter().map(|sequence| ReplicaSum::of(ReplicaId::first(attempt(*sequence))));
@@ -38,9 +36,7 @@ fn ranges_of_a_million_replicas_match() {
     const CHUNKS: u64 = 10_000;
     let mut log = Log::with_nodes(2);
     for upload in 1..=100 {
-        let number = log.open(upload);
-        let chunks = (upload * CHUNKS..(upload + 1) * CHUNKS).map(|sequence| chunk(sequence, &[1, 2])).collect();
-        log.apply(seal(upload, number, chunks));
+        log.open_and_seal(upload, &Vec::from_iter(upload * CHUNKS..(upload + 1) * CHUNKS));
     }
     let mut ranges: Vec<(AttemptId, ReplicaSum)> = Vec::new();
     for sequence in CHUNKS..101 * CHUNKS {

@@ -100,9 +100,7 @@ fn retained_versions(log: &Log) -> Vec<(u32, u32)> {
 fn versions_are_marked_together() {
     let mut log = Log::with_nodes(2);
     for upload in 1..=6 {
-        let number = log.open(upload);
-        let chunks = (0..2).map(|at| chunk(upload * 10 + at, &[1, 2])).collect();
-        log.apply(seal(upload, number, chunks));
+        log.open_and_seal(upload, &[upload * 10, upload * 10 + 1]);
         log.record_outcome(upload, false);
     }
     let all: Vec<u64> = version::to_mark(&log.connection, 100).unwrap().iter().map(|version| version.get()).collect();
@@ -119,7 +117,6 @@ fn versions_are_marked_together() {
 fn every_disk_of_a_node_gets_its_share_of_orders() {
     let mut log = Log::with_nodes(2);
     log.apply_heartbeat(1, &[1, 9]);
-    let number = log.open(1);
     let chunks = (1..=8).map(|sequence| {
         let mut chunk = chunk(sequence, &[1, 2]);
         if sequence > 6 {
@@ -127,8 +124,7 @@ fn every_disk_of_a_node_gets_its_share_of_orders() {
         }
         chunk
     });
-    let chunks = chunks.collect();
-    log.apply(seal(1, number, chunks));
+    log.open_and_seal_with(2, 1, chunks.collect());
     log.record_outcome(1, false);
     log.mark(1, 100);
     log.now += 1000;
@@ -143,10 +139,7 @@ fn every_disk_of_a_node_gets_its_share_of_orders() {
 
 #[test]
 fn batch_lookup_finds_dense_and_sparse_attempts() {
-    let mut log = Log::with_nodes(2);
-    let number = log.open(1);
-    let chunks = (0..60).map(|at| chunk(at * 3 + 1, &[1, 2])).collect();
-    log.apply(seal(1, number, chunks));
+    let log = Log::with_sealed(2, &Vec::from_iter((0..60).map(|at| at * 3 + 1)));
     let id = |sequence| super::log::attempt(sequence);
     for wanted in [vec![1, 2, 4, 178], vec![1, 178, 500], vec![0, 177], (0..200).collect()] {
         let wanted = wanted.into_iter().map(id).collect();

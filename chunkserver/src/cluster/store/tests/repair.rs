@@ -26,6 +26,13 @@ pub(super) fn end(log: &mut Log, node: u64, copy: ReplicaId, is_stored: bool) {
     log.apply(C::EndCopies(wire::EndCopies { node_id: node, stored, failed }));
 }
 
+/// Makes a new copy of an attempt on `node`.
+pub(super) fn replicate(log: &mut Log, node: u64, sequence: u64) -> ReplicaId {
+    let made = copy(sequence, begin(log, node, sequence));
+    end(log, node, made, true);
+    made
+}
+
 pub(super) fn drop_surplus(log: &mut Log, node: u64, copy: ReplicaId) -> Reply {
     let replicas = vec![copy.to_bytes().to_vec().into()];
     log.apply(C::DropSurplus(wire::DropSurplus { node_id: node, replicas, drop_delay_millis: 10 }))
@@ -43,8 +50,7 @@ pub(super) fn copy(sequence: u64, generation: u64) -> ReplicaId {
 
 #[test]
 fn lost_copy_is_replaced_and_dropped_when_its_node_returns() {
-    let mut log = Log::with_nodes(4);
-    log.open_and_seal(1, &[1]);
+    let mut log = Log::with_sealed(4, &[1]);
     log.declare_dead(2);
     let short = |log: &Log| chunk::under_replicated(&log.connection, None, 9).unwrap();
     assert!(short(&log).is_empty(), "the log has both copies; the survey finds the lost disk");
@@ -78,11 +84,9 @@ fn lost_copy_is_replaced_and_dropped_when_its_node_returns() {
 /// The other copies may be lost before the order to drop the surplus copy is due.
 #[test]
 fn surplus_copy_is_kept_as_repair_source_if_other_copies_are_lost() {
-    let mut log = Log::with_nodes(3);
-    log.open_and_seal(1, &[1]);
-    let third = begin(&mut log, 3, 1);
-    end(&mut log, 3, copy(1, third), true);
-    assert_eq!(drop_surplus(&mut log, 3, copy(1, third)), Reply::Rows(1));
+    let mut log = Log::with_sealed(3, &[1]);
+    let third = replicate(&mut log, 3, 1);
+    assert_eq!(drop_surplus(&mut log, 3, third), Reply::Rows(1));
     for node in [1, 2] {
         log.declare_dead(node);
     }
@@ -92,35 +96,31 @@ fn surplus_copy_is_kept_as_repair_source_if_other_copies_are_lost() {
     let (chunk, found) = read_with_copies(&log.connection, &topology, attempt(1)).unwrap().unwrap();
     let deficit = deficit(&topology, &found, chunk.copies, chunk.length);
     assert!(deficit.copies == 0 && deficit.has_source && deficit.missing == 2, "{deficit:?}");
-    let again = begin(&mut log, 3, 1);
-    end(&mut log, 3, copy(1, again), true);
+    replicate(&mut log, 3, 1);
     assert!(log.drop_orders(3).is_empty(), "one copy is not enough");
     log.apply_heartbeat(1, &[1]);
     assert!(log.drop_orders(3).is_empty(), "the disks of node 1 have not been compared yet");
     log.move_node(1, wire::NodeMove::Admit);
-    assert_eq!(log.drop_orders(3), [copy(1, third)]);
+    assert_eq!(log.drop_orders(3), [third]);
 }
 
 /// A chunk that no version names is dropped, regardless of earlier plans for its copies.
 #[test]
 fn surplus_copy_of_a_doomed_chunk_is_dropped_even_if_it_is_the_last() {
-    let mut log = Log::with_nodes(3);
-    log.open_and_seal(1, &[1]);
-    let third = begin(&mut log, 3, 1);
-    end(&mut log, 3, copy(1, third), true);
-    assert_eq!(drop_surplus(&mut log, 3, copy(1, third)), Reply::Rows(1));
+    let mut log = Log::with_sealed(3, &[1]);
+    let third = replicate(&mut log, 3, 1);
+    assert_eq!(drop_surplus(&mut log, 3, third), Reply::Rows(1));
     log.refuse_and_doom(1, &[1]);
     for node in [1, 2] {
         log.declare_dead(node);
     }
     log.now += 100;
-    assert_eq!(log.drop_orders(3), [copy(1, third)]);
+    assert_eq!(log.drop_orders(3), [third]);
 }
 
 #[test]
 fn damaged_copy_can_be_replaced_on_the_same_node() {
-    let mut log = Log::with_nodes(2);
-    log.open_and_seal(1, &[1]);
+    let mut log = Log::with_sealed(2, &[1]);
     let suspect = wire::SuspectReplicas { node_id: 2, replicas: vec![replica_bytes(1)] };
     log.apply(C::SuspectReplicas(suspect));
     assert_eq!(chunk::under_replicated(&log.connection, None, 9).unwrap(), [attempt(1)]);
@@ -156,8 +156,7 @@ fn a_drained_disk_gains_no_copies() {
     for sequence in [1, 2] {
         assert_eq!(drop_surplus(&mut log, 2, replica(sequence)), Reply::Rows(0), "the copy has no replacement yet");
         assert_eq!(begin(&mut log, 2, sequence), 0, "the draining disk must not receive the new copy");
-        let generation = begin(&mut log, 3, sequence);
-        end(&mut log, 3, copy(sequence, generation), true);
+        replicate(&mut log, 3, sequence);
         assert_eq!(drop_surplus(&mut log, 2, replica(sequence)), Reply::Rows(1));
     }
     let need = |reply| matches!(reply, Reply::Sealed(sealed) if sealed.need == [0]);
@@ -185,15 +184,13 @@ fn drain_completes_with_fewer_nodes_than_the_replication_factor() {
 /// The replicas on a lost disk are forgotten, except those that their chunks still need.
 #[test]
 fn rows_of_a_lost_disk_are_deleted_once_their_chunks_are_repaired() {
-    let mut log = Log::with_nodes(3);
-    log.open_and_seal(1, &[1, 2]);
+    let mut log = Log::with_sealed(3, &[1, 2]);
     let forget = |log: &mut Log| {
         let replicas = vec![replica_bytes(1), replica_bytes(2)];
         log.apply_reclaim(C::ForgetReplicas(wire::ForgetReplicas { node_id: 2, replicas_max: 9, replicas }));
     };
     let disks = |log: &Log| disk::all(&log.connection).unwrap().len();
-    let made = begin(&mut log, 3, 1);
-    end(&mut log, 3, copy(1, made), true);
+    replicate(&mut log, 3, 1);
     forget(&mut log);
     assert_eq!(copies(&log, 1).len(), 3, "the disk is still present");
     log.apply_heartbeat(2, &[]);
@@ -201,16 +198,14 @@ fn rows_of_a_lost_disk_are_deleted_once_their_chunks_are_repaired() {
     assert_eq!(copies(&log, 1), [(1, Replica::Stored), (3, Replica::Stored)]);
     assert_eq!(copies(&log, 2), [(1, Replica::Stored), (2, Replica::Stored)], "the other chunk has one copy left");
     assert_eq!((disks(&log), log.counter(counter::SHORT_CHUNKS)), (3, 0));
-    let made = begin(&mut log, 3, 2);
-    end(&mut log, 3, copy(2, made), true);
+    replicate(&mut log, 3, 2);
     forget(&mut log);
     assert_eq!((copies(&log, 2).len(), disks(&log)), (2, 2));
 }
 
 #[test]
 fn unreferenced_chunk_is_not_copied_and_its_copies_are_dropped() {
-    let mut log = Log::with_nodes(3);
-    log.open_and_seal(1, &[1]);
+    let mut log = Log::with_sealed(3, &[1]);
     let generation = begin(&mut log, 3, 1);
     log.refuse_and_doom(1, &[1]);
     assert_eq!(begin(&mut log, 3, 1), 0);

@@ -16,13 +16,13 @@ use proto::cluster_log::v1 as wire;
 use wire::NodeMove;
 use wire::command::Command as C;
 
-use super::log::{Log, attempt, chunk as sealed_chunk, seal_with_copies};
+use super::log::{Log, attempt, chunk as sealed_chunk};
 use super::repair::{begin, copy, drop_surplus, end};
 use crate::cluster::core::redundancy::{has_enough, missing_copies, surplus};
+use crate::cluster::store::chunk;
 use crate::cluster::store::node::NodeRow;
 use crate::cluster::store::replica::{self, ReplicaRow};
 use crate::cluster::store::topology::ClusterTopology;
-use crate::cluster::store::{chunk, drop_order};
 
 const NODES: u64 = 5;
 /// The replication factor of each chunk, starting with chunk 1.
@@ -106,8 +106,7 @@ impl World {
         let mut log = Log::with_nodes(NODES);
         let mut disks = BTreeMap::new();
         for (number, wanted) in (1..).zip(WANTED) {
-            let upload = log.open(number);
-            log.apply(seal_with_copies(wanted, number, upload, vec![sealed_chunk(number, &[1, 2])]));
+            log.open_and_seal_with(wanted, number, vec![sealed_chunk(number, &[1, 2])]);
             disks.extend([1, 2].map(|node| ((node, ReplicaId::first(attempt(number))), true)));
         }
         Self { log, disks, ordered: BTreeMap::new() }
@@ -196,10 +195,7 @@ impl World {
 
     fn receive_orders(&mut self, node: u64) {
         self.log.now += 10;
-        let now = common::time::ClusterTime::from_millis(self.log.now);
-        let topology = ClusterTopology::read(&self.log.connection).unwrap();
-        let due = drop_order::due(&self.log.connection, NodeId::new(node), Some(&topology), now, 100);
-        self.ordered.entry(node).or_default().extend(due.unwrap());
+        self.ordered.entry(node).or_default().extend(self.log.drop_orders(node));
     }
 
     fn execute_orders(&mut self, node: u64) {
@@ -254,7 +250,7 @@ impl World {
             Step::Keep(node) => drop(self.log.move_node(node, NodeMove::Keep)),
             Step::Drained(node) => drop(self.log.move_node(node, NodeMove::Empty)),
             Step::Retire(node) if self.can_remove(node) && self.survives(node, all()) => self.retire(node),
-            Step::Forget(node) => self.forget_if_dead(node),
+            Step::Forget(node) if self.is_in_state(node, &[Node::Dead]) => self.forget(node),
             Step::Delete(number) => self.delete(number),
             _ => {}
         }
@@ -264,12 +260,6 @@ impl World {
         if self.log.move_node(node, NodeMove::Leave) == Some(Node::Gone) {
             self.forget(node);
             self.disks.retain(|(holder, _), _| *holder != node);
-        }
-    }
-
-    fn forget_if_dead(&mut self, node: u64) {
-        if self.is_in_state(node, &[Node::Dead]) {
-            self.forget(node);
         }
     }
 

@@ -6,7 +6,7 @@ use proto::cluster_log::v1::{self as wire, command::Command as C, reply::Reply};
 use raft_server::recovery;
 
 use super::log::{Log, replica};
-use super::repair::{begin, copy, drop_surplus, end};
+use super::repair::{drop_surplus, replicate};
 use super::tiering::log_with_pending_move;
 use crate::cluster::store::recovery::refused_after;
 use crate::cluster::store::safeguard::{self, Target};
@@ -52,9 +52,7 @@ fn is_dropping(log: &mut Log) -> bool {
 }
 
 fn with_sealed_version() -> Log {
-    let mut log = Log::with_nodes(3);
-    log.open_and_seal(1, &[1]);
-    log
+    Log::with_sealed(3, &[1])
 }
 
 fn reclaim(log: &mut Log) -> bool {
@@ -79,8 +77,7 @@ const PATHS: &[Path] = &[
         held_by: &[Restored, LostState, AbsentDisk],
         prepare: || {
             let mut log = with_sealed_version();
-            let generation = begin(&mut log, 3, 1);
-            end(&mut log, 3, copy(1, generation), true);
+            replicate(&mut log, 3, 1);
             log
         },
         destroy: |log| {
@@ -146,12 +143,7 @@ fn confirmation_gives_up_only_the_strays_of_the_disks_that_it_names() {
 #[test]
 fn version_that_restored_supernodes_refuse_can_be_recovered() {
     let mut log = with_sealed_version();
-    log.apply(C::FollowNames(wire::FollowNames {
-        names_timeline: 1000,
-        reclaim_paused: true,
-        releases_forgotten: 0,
-        ..Default::default()
-    }));
+    log.apply(C::FollowNames(wire::FollowNames { names_timeline: 1000, reclaim_paused: true, ..Default::default() }));
     log.record_outcome(1, false);
     assert_eq!(refused_after(&log.connection, VersionId::new(0), 9).unwrap(), [(VersionId::new(1), 10)]);
     let command = wire::RebuildVersion { version: 1, digest: vec![1; 32].into(), copies: 2, ..Default::default() };

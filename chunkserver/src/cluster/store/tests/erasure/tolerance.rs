@@ -101,8 +101,7 @@ fn damaged_stripe_gets_replicas_but_keeps_its_fragments_until_acceptance() {
 
 #[test]
 fn held_chunks_delay_no_others_and_stay_reported() {
-    let mut log = Log::with_nodes(NODES);
-    log.open_and_seal(1, &Vec::from_iter(1..=257));
+    let mut log = Log::with_sealed(NODES, &Vec::from_iter(1..=257));
     log.record_outcome(1, true);
     (1..=256).for_each(|number| log.set_copies(number, 3));
     log.assign("2+1", None, false);
