@@ -13,9 +13,8 @@ use proto::names::v1::NodeStatus;
 use super::installation::{CHUNK, Installation, content, published, shorten_dead_after};
 
 fn status(installation: &Installation, node: usize) -> NodeStatus {
-    let nodes = installation.names.received(|received| received.status.clone().unwrap().nodes);
     let name = &installation.nodes[node].config.node;
-    nodes.into_iter().find(|it| it.member.as_ref().unwrap().name == *name).unwrap()
+    installation.status().nodes.into_iter().find(|it| it.member.as_ref().unwrap().name == *name).unwrap()
 }
 
 fn ids(installation: &Installation) -> [u64; 3] {

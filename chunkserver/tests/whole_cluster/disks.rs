@@ -23,12 +23,9 @@ async fn assert_survives_disk_fault(faults: Faults, disk_hang_after: Span) {
     let (leader, id) = (installation.leader(), installation.leader_id());
     let [failing, other] = [0, 1].map(|disk| &disks[leader * 2 + disk]);
     let status = |name: &str| -> Option<DiskStatus> {
-        installation.names.received(|received| {
-            let nodes = &received.status.as_ref()?.nodes;
-            let node = nodes.iter().find(|node| node.member.as_ref().is_some_and(|one| one.node_id == id))?;
-            assert_eq!(node.state(), NodeState::Live);
-            node.disks.iter().find(|disk| disk.path == name).cloned()
-        })
+        let node = installation.node_status(id)?;
+        assert_eq!(node.state(), NodeState::Live);
+        node.disks.into_iter().find(|disk| disk.path == name)
     };
     let copies = |name: &str| status(name).map_or(0, |disk| disk.copies);
     installation.eventually("copies on both disks", || copies(failing.name()) > 0 && copies(other.name()) > 0).await;

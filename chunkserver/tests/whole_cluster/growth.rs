@@ -4,7 +4,6 @@ use proto::names::v1::{ClusterStatus, NodeState, NodeVerb};
 use proto::registry::v1::{NodeOrder, cluster_order::Order};
 
 use super::installation::{CHUNK, Installation, content, published};
-use super::status::{order, status};
 
 async fn upload(installation: &Installation, upload: u64) -> u32 {
     installation.upload(upload, &content(1, CHUNK)).await.durability.unwrap().copies
@@ -16,7 +15,7 @@ fn count_voters(status: &ClusterStatus) -> u32 {
 
 async fn wait_until_complete(installation: &Installation, voters: u32, copies: u64) {
     let is_complete = || {
-        let status = status(installation);
+        let status = installation.status();
         [count_voters(&status), status.voters_wanted] == [voters; 2]
             && status.nodes.iter().map(|node| node.copies).sum::<u64>() == copies
             && status.under_replicated_chunks == 0
@@ -36,13 +35,13 @@ async fn cluster_grows_from_one_node_to_three_during_an_upload() {
     installation.wait_for_live_nodes(2).await;
     assert_eq!(upload(&installation, 3).await, 2);
     wait_until_complete(&installation, 1, 4).await;
-    assert!(status(&installation).durability.unwrap().reduced);
+    assert!(installation.status().durability.unwrap().reduced);
 
     installation.start_node(2);
     installation.wait_for_live_nodes(3).await;
     assert_eq!(published(installation.seal(&unsealed).await).durability.unwrap().copies, 1);
     wait_until_complete(&installation, 3, 6).await;
-    installation.eventually("full durability", || !status(&installation).durability.unwrap().reduced).await;
+    installation.eventually("full durability", || !installation.status().durability.unwrap().reduced).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -54,23 +53,23 @@ async fn arbiter_keeps_a_mirror_writable_and_can_be_retired() {
     installation.wait_for_live_nodes(3).await;
     assert_eq!(upload(&installation, 1).await, 2);
     wait_until_complete(&installation, 3, 2).await;
-    assert!(!status(&installation).plans_single_replicas);
+    assert!(!installation.status().plans_single_replicas);
 
     installation.stop_node(0).await;
     installation.wait_for_live_nodes(2).await;
     assert_eq!(upload(&installation, 2).await, 1);
-    installation.eventually("room for single replicas", || status(&installation).plans_single_replicas).await;
-    installation.eventually("a missing copy", || status(&installation).under_replicated_chunks > 0).await;
+    installation.eventually("room for single replicas", || installation.status().plans_single_replicas).await;
+    installation.eventually("a missing copy", || installation.status().under_replicated_chunks > 0).await;
     installation.start_node(0);
     wait_until_complete(&installation, 3, 4).await;
 
-    let arbiter = || status(&installation).nodes.into_iter().find(|node| node.arbiter).unwrap();
+    let arbiter = || installation.status().nodes.into_iter().find(|node| node.arbiter).unwrap();
     let node_id = arbiter().member.unwrap().node_id;
     let of_arbiter = |verb: NodeVerb| Order::Node(NodeOrder { node_id, verb: verb.into(), ..NodeOrder::default() });
-    order(&installation, of_arbiter(NodeVerb::Drain)).await;
+    installation.order(of_arbiter(NodeVerb::Drain)).await;
     let is_drained = || arbiter().state() == NodeState::Drained && arbiter().needed_because.is_empty();
     installation.eventually("the drain", is_drained).await;
     installation.stop_node(2).await;
-    order(&installation, of_arbiter(NodeVerb::Decommission)).await;
+    installation.order(of_arbiter(NodeVerb::Decommission)).await;
     wait_until_complete(&installation, 1, 4).await;
 }

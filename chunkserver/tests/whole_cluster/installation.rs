@@ -1,5 +1,6 @@
 //! A cluster of three nodes, and a client.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +28,9 @@ use proto::bulk::message::{GetRequest, PutBegin};
 use proto::error::RpcError;
 use proto::files::v1 as wire;
 use proto::files::v1::files_client::FilesClient;
+use proto::names::v1::{ClusterStatus, NodeStatus};
 use proto::nodes::v1::nodes_client::NodesClient;
+use proto::registry::v1::cluster_order::Order;
 use tokio::task::JoinHandle;
 use wire::seal_reply::Outcome;
 
@@ -70,6 +73,10 @@ fn timings() -> Timings {
     Timings { heartbeat_period: Span::millis(100), registry_period: Span::millis(100), ..Timings::default() }
 }
 
+fn small_store() -> StoreConfig {
+    StoreConfig { segment_bytes: ByteCount::mib(1), reserve_bytes: ByteCount::mib(1), ..StoreConfig::default() }
+}
+
 /// For tests that wait until a replica is dropped.
 pub(crate) fn shorten_drop_delay(timings: &mut Timings) {
     // `drop_delay` cannot be shorter than `grant_lifetime`.
@@ -104,12 +111,7 @@ impl Installation {
 
     /// Disks of 96 MiB, so that a few hundred chunks fill a large part of them.
     pub(crate) async fn start_with_small_disks(change: impl Fn(&mut Timings)) -> Self {
-        let store = StoreConfig {
-            segment_bytes: ByteCount::mib(1),
-            reserve_bytes: ByteCount::mib(1),
-            ..StoreConfig::default()
-        };
-        Self::configure(store, Some(ByteCount::mib(96)), &[], change).await.start_all().await
+        Self::configure(small_store(), Some(ByteCount::mib(96)), &[], change).await.start_all().await
     }
 
     /// Two in-memory disks per node, returned in node order.
@@ -121,12 +123,7 @@ impl Installation {
         let disk =
             |number| SimulatedDisk::new(&format!("disk {number}"), ByteCount::mib(512), Clock::real(), random.clone());
         let disks: Vec<SimulatedDisk> = (0..6).map(disk).collect();
-        let store = StoreConfig {
-            segment_bytes: ByteCount::mib(1),
-            reserve_bytes: ByteCount::mib(1),
-            disk_hang_after,
-            ..StoreConfig::default()
-        };
+        let store = StoreConfig { disk_hang_after, ..small_store() };
         (Self::configure(store, None, &disks, change).await.start_all().await, disks)
     }
 
@@ -194,7 +191,7 @@ impl Installation {
             self.start_node(node);
         }
         self.wait_for_live_nodes(3).await;
-        let nodes = self.names.received(|received| received.status.clone().unwrap().nodes);
+        let nodes = self.status().nodes;
         let all_vote = nodes.iter().all(|node| node.member.as_ref().unwrap().voter);
         assert!(all_vote, "the cluster accepts files before all nodes are voters: {nodes:?}");
         self
@@ -260,26 +257,35 @@ impl Installation {
         .await;
     }
 
+    /// The status that the cluster has last reported to the names group.
+    pub(crate) fn status(&self) -> ClusterStatus {
+        self.names.received(|received| received.status.clone().unwrap())
+    }
+
+    pub(crate) fn node_status(&self, id: u64) -> Option<NodeStatus> {
+        self.status().nodes.into_iter().find(|node| node.member.as_ref().unwrap().node_id == id)
+    }
+
+    /// Issues `order`, and waits until the cluster has accepted it.
+    pub(crate) async fn order(&self, order: Order) {
+        let number = self.names.issue(order.clone());
+        let outcome = || self.names.received(|received| received.last_order.clone());
+        self.eventually("the order's outcome", || outcome().number == number).await;
+        assert_eq!(outcome().refused, None, "{order:?}");
+    }
+
     pub(crate) fn cluster_id(&self) -> ClusterId {
-        let id = self.names.received(|received| received.status.as_ref().unwrap().cluster_id.clone());
-        ClusterId::try_from(id.as_ref()).unwrap()
+        ClusterId::try_from(self.status().cluster_id.as_ref()).unwrap()
     }
 
     /// The node that leads, as last reported to the names group.
     pub(crate) fn leader(&self) -> usize {
-        let control = self.names.received(|received| {
-            let status = received.status.as_ref().unwrap();
-            let leads = |node: &&proto::names::v1::NodeStatus| {
-                Some(node.member.as_ref().unwrap().node_id) == status.leader_node_id
-            };
-            let leader = status.nodes.iter().find(leads).unwrap();
-            leader.member.as_ref().unwrap().control.clone()
-        });
+        let control = self.node_status(self.leader_id()).unwrap().member.unwrap().control;
         self.nodes.iter().position(|node| node.config.listen.control == control).unwrap()
     }
 
     pub(crate) fn leader_id(&self) -> u64 {
-        self.names.received(|received| received.status.as_ref().unwrap().leader_node_id.unwrap())
+        self.status().leader_node_id.unwrap()
     }
 
     /// Whether `node` considers itself the leader.
@@ -388,7 +394,7 @@ impl Installation {
     /// Like [`Self::send`], but gives every node an equal share. Otherwise a node may get no chunk, because placement
     /// is random and depends on the machine's load.
     pub(crate) async fn send_to_all_nodes(&self, upload: u64, content: &[u8]) -> wire::SealRequest {
-        let nodes = self.names.received(|received| received.status.clone().unwrap().nodes);
+        let nodes = self.status().nodes;
         let ids = nodes.iter().map(|node| node.member.as_ref().unwrap().node_id);
         self.send_avoiding(upload, content, ids.cycle()).await
     }
@@ -578,6 +584,11 @@ impl Drop for Installation {
 
 fn own_address() -> String {
     format!("127.0.0.1:{}", own_ports(1))
+}
+
+/// The nodes that have a replica of any of `chunks`.
+pub(crate) fn holders(chunks: &[wire::ChunkLocation]) -> BTreeSet<u64> {
+    chunks.iter().flat_map(|chunk| &chunk.replicas).map(|replica| replica.node_id).collect()
 }
 
 /// Content that differs between uploads.

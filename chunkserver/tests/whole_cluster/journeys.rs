@@ -158,8 +158,7 @@ async fn only_released_versions_are_dropped_from_the_disks() {
     for (chunk, replica) in left {
         eventually("the replica is reclaimed", async || installation.get(chunk, replica).await.is_err()).await;
     }
-    let chunks = || installation.names.received(|received| received.status.as_ref().map(|status| status.chunks));
-    installation.eventually("two chunks are left", || chunks() == Some(2)).await;
+    installation.eventually("two chunks are left", || installation.status().chunks == 2).await;
     let refused = installation.manifest(0, 1).await.unwrap_err();
     assert_eq!(refused.kind, Kind::NotFound);
     assert!(installation.read(1, 2).await == kept);

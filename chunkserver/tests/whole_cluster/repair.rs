@@ -9,13 +9,9 @@ use dbfs_tests::{eventually, transient};
 use proto::files::v1::ChunkLocation;
 use proto::names::v1::NodeState;
 
-use super::installation::{CHUNK, Installation, content, published, shorten_dead_after, shorten_drop_delay};
+use super::installation::{CHUNK, Installation, content, holders, published, shorten_dead_after, shorten_drop_delay};
 
-/// Waits until every chunk of the version has exactly two copies on live nodes, and returns the manifest's chunks.
-async fn wait_for_two_copies(installation: &Installation, node: usize, version: u64) -> Vec<ChunkLocation> {
-    wait_for_copies(2, installation, node, version).await
-}
-
+/// Waits until every chunk of the version has exactly `wanted` copies on live nodes, and returns the manifest's chunks.
 async fn wait_for_copies(wanted: usize, installation: &Installation, node: usize, version: u64) -> Vec<ChunkLocation> {
     eventually(&format!("{wanted} copies of each chunk"), async || {
         let chunks = installation.manifest(node, version).await.unwrap().chunks;
@@ -46,13 +42,10 @@ async fn chunks_of_a_dead_node_are_repaired_and_surplus_is_dropped_on_its_return
     let (dead, alive) = ((leader + 1) % 3, (leader + 2) % 3);
     installation.stop_node(dead).await;
     installation.wait_for_live_nodes(2).await;
-    let holders = |chunks: &[ChunkLocation]| -> BTreeSet<u64> {
-        chunks.iter().flat_map(|chunk| &chunk.replicas).map(|replica| replica.node_id).collect()
-    };
-    let survivors = holders(&wait_for_two_copies(&installation, leader, 1).await);
+    let survivors = holders(&wait_for_copies(2, &installation, leader, 1).await);
     // A follower can still report the dead node as live.
     let repaired = eventually("the follower to apply the repairs", async || {
-        let chunks = wait_for_two_copies(&installation, alive, 1).await;
+        let chunks = wait_for_copies(2, &installation, alive, 1).await;
         if holders(&chunks) == survivors { Ok(chunks) } else { Err(chunks) }
     });
     for chunk in repaired.await {
@@ -69,7 +62,7 @@ async fn chunks_of_a_dead_node_are_repaired_and_surplus_is_dropped_on_its_return
     }
     installation.start_node(dead);
     installation.wait_for_live_nodes(3).await;
-    wait_for_two_copies(&installation, alive, 1).await;
+    wait_for_copies(2, &installation, alive, 1).await;
     assert!(installation.read(alive, 1).await == sent);
 }
 
@@ -133,15 +126,11 @@ async fn copies_match_the_bucket_replication_factor() {
         let chunks = wait_for_copies(found, &installation, 0, upload).await;
         assert!(chunks.iter().all(|chunk| chunk.copies_wanted == wanted));
     }
-    let repair = || {
-        installation.names.received(|received| {
-            let status = received.status.clone().unwrap();
-            (status.under_replicated_chunks, status.repair.unwrap())
-        })
-    };
-    installation.eventually("all possible repairs to finish", || repair().1.left_bytes == 0).await;
-    installation.eventually("a count of the chunks that need more nodes", || repair().0 == 7).await;
-    assert!(repair().1.needs_nodes && repair().1.at_risk_chunks == 0);
+    let repair = || installation.status().repair.unwrap();
+    installation.eventually("all possible repairs to finish", || repair().left_bytes == 0).await;
+    let is_counted = || installation.status().under_replicated_chunks == 7;
+    installation.eventually("a count of the chunks that need more nodes", is_counted).await;
+    assert!(repair().needs_nodes && repair().at_risk_chunks == 0);
     wait_for_copies(1, &installation, 0, 1).await;
 }
 
@@ -162,20 +151,15 @@ async fn an_empty_disk_gets_its_share() {
     installation.upload(1, &sent).await;
     installation.start_node(empty);
     installation.wait_for_live_nodes(3).await;
-    let balance = || installation.names.received(|received| received.status.clone().unwrap().balance.unwrap());
+    let balance = || installation.status().balance.unwrap();
     // The empty disk takes part in rebalancing only after it has been compared with the log.
-    let has_share = || {
-        let least = installation
-            .names
-            .received(|received| received.status.as_ref()?.nodes.iter().map(|node| node.copies).min());
-        least.is_some_and(|least| least > 40)
-    };
+    let has_share = || installation.status().nodes.iter().all(|node| node.copies > 40);
     let is_even = || {
         let balance = balance();
         has_share() && balance.fullest_permille - balance.emptiest_permille <= 50 && balance.moves.is_empty()
     };
     installation.eventually("balanced disk usage", || balance().fullest_permille > 0 && is_even()).await;
-    let chunks = wait_for_two_copies(&installation, empty, 1).await;
+    let chunks = wait_for_copies(2, &installation, empty, 1).await;
     let mut per_node = std::collections::BTreeMap::<u64, usize>::new();
     for replica in chunks.iter().flat_map(|chunk| &chunk.replicas) {
         *per_node.entry(replica.node_id).or_default() += 1;
@@ -194,7 +178,7 @@ async fn inventory_detects_lost_records_and_repairs_them() {
     let node = (installation.leader() + 1) % 3;
     lose_records(&mut installation, node).await;
     wait_for_readable_copies(&installation, node, &sent, async |_| {}).await;
-    wait_for_two_copies(&installation, node, 1).await;
+    wait_for_copies(2, &installation, node, 1).await;
 }
 
 /// Records vanish from a disk long before the next inventory, and a reader reports the missing copies.

@@ -1,26 +1,15 @@
 //! Tests that the cluster reports misplaced chunks, unreadable chunks and blocked drains.
 
 use common::units::Span;
-use proto::names::v1::{ClusterStatus, NodeVerb, RepairStatus};
+use proto::names::v1::{NodeVerb, RepairStatus};
 use proto::registry::v1::{NodeOrder, RepairOrder, cluster_order::Order};
 
 use super::installation::{CHUNK, Installation, content, published};
 
 const CHUNKS: u64 = 6;
 
-pub(super) fn status(installation: &Installation) -> ClusterStatus {
-    installation.names.received(|received| received.status.clone().unwrap())
-}
-
 fn repair(installation: &Installation) -> RepairStatus {
-    status(installation).repair.unwrap()
-}
-
-pub(super) async fn order(installation: &Installation, order: Order) {
-    let number = installation.names.issue(order);
-    let outcome = || installation.names.received(|received| received.last_order.clone());
-    installation.eventually("the order's outcome", || outcome().number == number).await;
-    assert_eq!(outcome().refused, None);
+    installation.status().repair.unwrap()
 }
 
 /// Stores version 1 while `absent` is stopped, so that every chunk is on the two other nodes.
@@ -40,26 +29,26 @@ async fn copies_on_one_host_are_counted_and_moved() {
     let leader = installation.leader();
     let (neighbour, apart) = ((leader + 1) % 3, (leader + 2) % 3);
     let sent = store_without(&mut installation, apart).await;
-    assert_eq!(status(&installation).misplaced_chunks, Some(0));
+    assert_eq!(installation.status().misplaced_chunks, Some(0));
     let pause = |paused| Order::Repair(RepairOrder { rebalance_paused: Some(paused), ..RepairOrder::default() });
-    order(&installation, pause(true)).await;
+    installation.order(pause(true)).await;
 
     // A node without a `host` setting uses its own name as its host name.
     installation.stop_node(neighbour).await;
     installation.nodes[neighbour].config.host = installation.nodes[leader].config.node.clone();
     installation.start_node(neighbour);
-    let are_misplaced = |chunks| status(&installation).misplaced_chunks == Some(chunks);
+    let are_misplaced = |chunks| installation.status().misplaced_chunks == Some(chunks);
     installation.eventually("all chunks are misplaced", || are_misplaced(CHUNKS)).await;
     assert_eq!(repair(&installation).misplaced_held_because, "rebalancing is paused");
 
-    order(&installation, pause(false)).await;
+    installation.order(pause(false)).await;
     let has_moved = || {
-        let status = status(&installation);
+        let status = installation.status();
         status.misplaced_chunks == Some(0) && status.nodes.iter().map(|node| node.copies).sum::<u64>() == 2 * CHUNKS
     };
     installation.eventually("the copies have moved", has_moved).await;
     let name = &installation.nodes[apart].config.node;
-    let nodes = status(&installation).nodes;
+    let nodes = installation.status().nodes;
     let node = nodes.iter().find(|node| node.member.as_ref().unwrap().name == *name).unwrap();
     assert_eq!(node.copies, CHUNKS);
     assert!(installation.read(leader, 1).await == sent);
@@ -87,7 +76,7 @@ async fn emptied_disks_are_counted_before_repair_begins() {
         installation.start_node(node);
     }
     let is_known = || {
-        let status = status(&installation);
+        let status = installation.status();
         assert!(status.under_replicated_chunks <= status.chunks, "{status:?}");
         let repair = status.repair.unwrap();
         let is_complete = status.under_replicated_chunks == 40 && repair.unreadable_unknown_because.is_empty();
@@ -102,17 +91,17 @@ async fn blocked_drains_give_their_reason() {
     installation.upload(1, &content(1, CHUNK)).await;
     let replicas = installation.locate(0, 1, 0).await.replicas;
     let replica = replicas.iter().find(|replica| replica.node_id != installation.leader_id()).unwrap();
-    order(&installation, Order::Repair(RepairOrder { paused: Some(true), ..RepairOrder::default() })).await;
+    installation.order(Order::Repair(RepairOrder { paused: Some(true), ..RepairOrder::default() })).await;
 
     let node = NodeOrder { node_id: replica.node_id, verb: NodeVerb::Drain.into(), ..NodeOrder::default() };
     let disk = NodeOrder { disk_id: replica.disk_id.clone(), ..node.clone() };
     let reason = "repair is suspended (an administrator has paused it)";
-    order(&installation, Order::Node(disk.clone())).await;
+    installation.order(Order::Node(disk.clone())).await;
     let of_disk = || repair(&installation).blocked_disk_drains.iter().any(|drain| drain.reason.contains(reason));
     installation.eventually("the status explains the blocked disk drain", of_disk).await;
-    order(&installation, Order::Node(NodeOrder { verb: NodeVerb::Undrain.into(), ..disk })).await;
+    installation.order(Order::Node(NodeOrder { verb: NodeVerb::Undrain.into(), ..disk })).await;
 
-    order(&installation, Order::Node(node)).await;
-    let of_node = || status(&installation).nodes.iter().any(|node| node.needed_because.contains(reason));
+    installation.order(Order::Node(node)).await;
+    let of_node = || installation.status().nodes.iter().any(|node| node.needed_because.contains(reason));
     installation.eventually("the status explains the blocked node drain", of_node).await;
 }

@@ -8,14 +8,13 @@ use proto::bulk::grant::{self, Grant};
 use proto::files::v1 as wire;
 use proto::nodes::v1 as nodes;
 
-use super::support::{self, CHUNK, DISK, Member, code, content};
+use super::support::{self, CHUNK, DISK, Member, assert_refused, code, content};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn heartbeat_of_an_old_release_is_refused() {
     let member = Member::start().await;
     let heartbeat = nodes::HeartbeatRequest { received_bytes: None, ..member.heartbeat_request(&[DISK], &[]) };
-    let refused = member.nodes().heartbeat(heartbeat).await.unwrap_err();
-    assert_eq!(code(refused), (Kind::Invalid, "E_PROTOCOL_VERSION".to_owned()));
+    assert_refused(member.nodes().heartbeat(heartbeat).await, Kind::Invalid, "E_PROTOCOL_VERSION");
 }
 
 /// Outsiders must be denied, because a heartbeat reply contains the keys with which grants are made.
@@ -36,18 +35,14 @@ async fn node_rpcs_are_denied_to_callers_outside_the_cluster() {
     let elsewhere = nodes::HeartbeatRequest { cluster_id: vec![0; 16].into(), ..heartbeat.clone() };
     let unknown = nodes::HeartbeatRequest { node_id: 99, ..heartbeat };
     for request in [elsewhere, unknown] {
-        let refused = member.nodes().heartbeat(request).await.unwrap_err();
-        assert_eq!(code(refused), denied);
+        assert_refused(member.nodes().heartbeat(request).await, Kind::Denied, "E_NOT_A_NODE");
     }
     let inventory = nodes::InventoryRequest::default();
-    let refused = member.nodes().report_inventory(inventory).await.unwrap_err();
-    assert_eq!(code(refused), denied);
+    assert_refused(member.nodes().report_inventory(inventory).await, Kind::Denied, "E_NOT_A_NODE");
     // A process with a different certificate of this cluster is refused too.
     let mut another = member.nodes_as(Some(&Role::Chunkserver("alpha".to_owned())));
-    let refused = another.heartbeat(member.heartbeat_request(&[DISK], &[])).await.unwrap_err();
-    assert_eq!(code(refused), denied);
-    let refused = another.report_inventory(member.inventory_request()).await.unwrap_err();
-    assert_eq!(code(refused), denied);
+    assert_refused(another.heartbeat(member.heartbeat_request(&[DISK], &[])).await, Kind::Denied, "E_NOT_A_NODE");
+    assert_refused(another.report_inventory(member.inventory_request()).await, Kind::Denied, "E_NOT_A_NODE");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -138,11 +133,9 @@ async fn copies_are_reported_with_a_grant_to_read_them() {
     report(&[&forged, &to_read]).await.unwrap();
     assert_eq!(reported(), 1);
     member.names.end_logins();
-    dbfs_tests::eventually("the node learns of the revocation", async || {
-        let names = &member.cluster.names;
-        names.verify(&member.names.read_ticket(member.cluster_id(), 1)).is_err()
-    })
-    .await;
+    let ticket = member.names.read_ticket(member.cluster_id(), 1);
+    dbfs_tests::eventually("the node learns of the revocation", async || member.cluster.names.verify(&ticket).is_err())
+        .await;
     assert_eq!(code(report(&[&to_read]).await.unwrap_err()), (Kind::Denied, "E_GRANT_REVOKED".to_owned()));
 }
 

@@ -26,7 +26,7 @@ async fn a_node_that_is_needed_is_neither_drained_nor_retired() {
     ] {
         let disk_id = disk_id.clone();
         let order = NodeOrder { node_id, verb: verb.into(), accept_loss: true, disk_id, ..NodeOrder::default() };
-        let number = member.names.order(order);
+        let number = member.names.issue(Order::Node(order));
         let outcome = || member.names.received(|received| received.last_order.clone());
         eventually("the order has an outcome", async || outcome().number == number).await;
         assert_eq!(outcome().refused.unwrap_or_default().code, code, "{verb:?}");

@@ -2,6 +2,7 @@
 
 use common::error::Kind;
 use common::ids::{AttemptId, ClusterUploadSeq, DiskId, Epoch, ReplicaId, UploadId, VersionId};
+use common::units::Span;
 use dbfs_tests::eventually;
 use proto::bulk::grant::{Grant, Operation};
 use proto::bulk::receipt::{Copy, Receipt};
@@ -9,7 +10,7 @@ use proto::cluster_log::v1 as log;
 use proto::files::v1 as wire;
 use wire::seal_reply::Outcome;
 
-use super::support::{CHUNK, DISK, Member, attempt, code, content};
+use super::support::{CHUNK, DISK, Member, assert_refused, attempt, code, content};
 use crate::cluster::store::upload;
 use crate::id_list;
 
@@ -55,12 +56,9 @@ async fn an_upload_keeps_the_content_it_was_sealed_with() {
     let request = member.store(1, &content(10)).await;
     member.publish(request.clone()).await;
     let otherwise = wire::SealRequest { digest: vec![3; 32].into(), ..request.clone() };
-    let refused = member.files.clone().seal(otherwise).await.unwrap_err();
-    assert_eq!(code(refused), (Kind::Conflict, "E_UPLOAD_ENDED".to_owned()));
+    assert_refused(member.files.clone().seal(otherwise).await, Kind::Conflict, "E_UPLOAD_ENDED");
     // The upload cannot be abandoned either, because that would report a published version as failed.
-    let abandon = wire::AbandonRequest { ticket: request.ticket.clone(), upload_id: 1 };
-    let refused = member.files.clone().abandon(abandon).await.unwrap_err();
-    assert_eq!(code(refused), (Kind::Conflict, "E_UPLOAD_SEALED".to_owned()));
+    assert_refused(member.abandon(1).await, Kind::Conflict, "E_UPLOAD_SEALED");
     member.publish(request).await;
 }
 
@@ -69,7 +67,7 @@ async fn an_empty_file_needs_no_plan() {
     let member = Member::start().await;
     let mut request = member.store(5, b"x").await;
     request.upload_id = 6;
-    request.ticket = member.names.upload_ticket(member.cluster_id(), 6, CHUNK as u64);
+    request.ticket = member.upload_ticket(6);
     request.receipts.clear();
     request.size = 0;
     request.digest = blake3::hash(b"").as_bytes().to_vec().into();
@@ -150,12 +148,10 @@ async fn execute_drop_orders(member: &Member, receipts: &[wire::ChunkReceipt]) {
 async fn an_abandoned_upload_is_never_sealed() {
     let member = Member::start().await;
     let request = member.store(7, &content(10)).await;
-    let abandon = wire::AbandonRequest { ticket: request.ticket.clone(), upload_id: 7 };
-    member.files.clone().abandon(abandon.clone()).await.unwrap();
-    member.files.clone().abandon(abandon).await.unwrap();
+    member.abandon(7).await.unwrap();
+    member.abandon(7).await.unwrap();
     assert!(matches!(member.seal(request.clone()).await, Outcome::Abandoned(_)));
-    let (kind, ended) = code(member.plan(7, 1).await.unwrap_err());
-    assert_eq!((kind, ended.as_str()), (Kind::Conflict, "E_UPLOAD_ENDED"));
+    assert_refused(member.plan(7, 1).await, Kind::Conflict, "E_UPLOAD_ENDED");
     eventually("the abandoned upload is reported to the names group", async || {
         member.names.received(|received| received.abandoned.contains(&7))
     })
@@ -184,10 +180,7 @@ async fn upload_aborted_by_the_supernodes_is_abandoned() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_upload_is_abandoned() {
-    let member = Member::start_with(|config| {
-        config.timings.upload_silence_max = common::units::Span::millis(300);
-    })
-    .await;
+    let member = Member::start_with(|config| config.timings.upload_silence_max = Span::millis(300)).await;
     member.store(1, &content(10)).await;
     eventually("the upload expires", async || member.names.received(|received| received.abandoned.contains(&1))).await;
 }
@@ -195,10 +188,7 @@ async fn idle_upload_is_abandoned() {
 /// An upload whose client keeps sending requests does not count as inactive.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn upload_activity_is_recorded_in_the_log() {
-    let member = Member::start_with(|config| {
-        config.timings.upload_silence_max = common::units::Span::seconds(2);
-    })
-    .await;
+    let member = Member::start_with(|config| config.timings.upload_silence_max = Span::seconds(2)).await;
     let heard = || async {
         let upload = common::ids::UploadId::new(1);
         let row = member.cluster.read_local(move |connection| upload::find(connection, upload)).await;
@@ -290,10 +280,7 @@ async fn attempt_under_an_earlier_number_is_kept_while_its_upload_is_open() {
 /// yet.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn attempt_planned_by_an_earlier_leader_is_kept_for_a_grace_period() {
-    let member = Member::start_with(|config| {
-        config.timings.mark_undo_window = common::units::Span::seconds(600);
-    })
-    .await;
+    let member = Member::start_with(|config| config.timings.mark_undo_window = Span::seconds(600)).await;
     let other = member.store(1, &content(10)).await;
     let number = ClusterUploadSeq::new(other.receipts[0].upload_number + 1);
     let item = |epoch| (ReplicaId::first(AttemptId::new(epoch, 999)), number, VersionId::new(2));
@@ -328,14 +315,11 @@ async fn chunks_that_no_manifest_names_are_located_by_their_own_receipts() {
     assert_eq!(located.replicas.len(), 1);
 
     // Callers learn nothing about chunks of other uploads.
-    let refused = |located: Result<wire::ChunkLocation, tonic::Status>| code(located.unwrap_err());
-    let foreign = refused(member.locate(2, &receipt).await);
-    assert_eq!(foreign, (Kind::Denied, "E_RECEIPT_FOREIGN".to_owned()));
+    assert_refused(member.locate(2, &receipt).await, Kind::Denied, "E_RECEIPT_FOREIGN");
     let renamed = wire::ChunkReceipt { version: 2, ..receipt.clone() };
-    let forged = refused(member.locate(2, &renamed).await);
-    assert_eq!(forged, (Kind::Denied, "E_RECEIPT_FORGED".to_owned()));
+    assert_refused(member.locate(2, &renamed).await, Kind::Denied, "E_RECEIPT_FORGED");
     let guessed = wire::ChunkReceipt { attempt: request.receipts[0].attempt.clone(), ..receipt.clone() };
-    assert_eq!(refused(member.locate(1, &guessed).await).1, "E_RECEIPT_FORGED");
+    assert_refused(member.locate(1, &guessed).await, Kind::Denied, "E_RECEIPT_FORGED");
     let unsigned = wire::ChunkReceipt { copies: Vec::new(), ..guessed };
     assert!(member.locate(1, &unsigned).await.unwrap().replicas.is_empty());
 }
@@ -358,30 +342,24 @@ async fn chunks_of_a_long_upload_are_located_by_receipts_with_an_old_key() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_copies_need_two_nodes() {
     let member = Member::start_with(|config| config.durability = crate::config::Durability::Full).await;
-    let (kind, name) = code(member.plan(1, 1).await.unwrap_err());
-    assert_eq!((kind, name.as_str()), (Kind::Retry, "E_NOT_ENOUGH_NODES"));
+    assert_refused(member.plan(1, 1).await, Kind::Retry, "E_NOT_ENOUGH_NODES");
     eventually("the first report", async || member.names.received(|received| received.status.is_some())).await;
     let status = member.names.received(|received| received.status.clone()).unwrap();
     assert!(!status.accepts_files && !status.refuses_because.is_empty());
     // An upload without chunks is refused too, because only one voter would store its metadata.
-    let (kind, name) = code(member.plan(1, 0).await.unwrap_err());
-    assert_eq!((kind, name.as_str()), (Kind::Retry, "E_NOT_ENOUGH_NODES"));
+    assert_refused(member.plan(1, 0).await, Kind::Retry, "E_NOT_ENOUGH_NODES");
     let empty = wire::SealRequest {
-        ticket: member.names.upload_ticket(member.cluster_id(), 1, CHUNK as u64),
+        ticket: member.upload_ticket(1),
         upload_id: 1,
         digest: blake3::hash(b"").as_bytes().to_vec().into(),
         ..wire::SealRequest::default()
     };
-    let (kind, name) = code(member.files.clone().seal(empty).await.unwrap_err());
-    assert_eq!((kind, name.as_str()), (Kind::Retry, "E_NOT_ENOUGH_NODES"));
+    assert_refused(member.files.clone().seal(empty).await, Kind::Retry, "E_NOT_ENOUGH_NODES");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silent_node_is_suspect_until_its_next_heartbeat() {
-    let member = Member::start_with(|config| {
-        config.timings.suspect_after = common::units::Span::millis(200);
-    })
-    .await;
+    let member = Member::start_with(|config| config.timings.suspect_after = Span::millis(200)).await;
     let state = |member: &Member| {
         let status = member.names.received(|received| received.status.clone());
         status.and_then(|status| status.nodes.first().map(|node| node.state()))

@@ -12,12 +12,17 @@ use proto::cluster_log::v1 as log;
 use proto::files::v1 as wire;
 use proto::nodes::v1 as nodes;
 
-use super::support::{CHUNK, DISK, Member, code, content, keys};
+use super::support::{CHUNK, DISK, Member, assert_refused, code, content, keys};
 use crate::id_list;
 use log::command::Command as C;
 
-fn busy() -> (Kind, String) {
-    (Kind::Busy, "E_BUSY".to_owned())
+/// Starts a member that allows no bytes beyond the quota, and drops leftovers at once.
+async fn start_without_spare_bytes() -> Member {
+    Member::start_with(|config| {
+        config.limits.quota_spare_bytes = ByteCount::new(0);
+        config.timings.drop_delay = Span::millis(0);
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -25,7 +30,7 @@ async fn uploads_and_plans_have_limits() {
     let member = Member::start_with(|config| config.limits.uploads_open_max = 2).await;
     member.plan(1, 1).await.unwrap();
     let request = member.store(2, &content(10)).await;
-    assert_eq!(code(member.plan(3, 1).await.unwrap_err()), busy());
+    assert_refused(member.plan(3, 1).await, Kind::Busy, "E_BUSY");
     member.publish(request).await;
     member.plan(3, 64).await.unwrap();
     assert_eq!(code(member.plan(3, 65).await.unwrap_err()).0, Kind::Invalid);
@@ -57,24 +62,18 @@ async fn oversized_heartbeats_and_inventories_are_refused() {
 async fn upload_larger_than_its_ticket_allows_is_refused() {
     let member = Member::start().await;
     let request = member.store(1, &content(10)).await;
-    let ticket = |size_max| {
-        let names = &member.names;
-        names.limited_ticket(member.cluster_id(), 1, CHUNK as u64, Some(size_max))
+    let with = |size_max| {
+        member.names.set_quota(size_max);
+        wire::SealRequest { ticket: member.upload_ticket(1), ..request.clone() }
     };
-    let with = |size_max| wire::SealRequest { ticket: ticket(size_max), ..request.clone() };
-    let refused = member.files.clone().seal(with(9)).await.unwrap_err();
-    assert_eq!(code(refused), (Kind::Full, "E_OVER_RESERVATION".to_owned()));
+    assert_refused(member.files.clone().seal(with(9)).await, Kind::Full, "E_OVER_RESERVATION");
     member.publish(with(10)).await;
 }
 
 /// A client tries to store as much as possible for a user whose quota has room for one chunk.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn quota_limits_planned_but_unsealed_bytes() {
-    let member = Member::start_with(|config| {
-        config.limits.quota_spare_bytes = ByteCount::new(0);
-        config.timings.drop_delay = Span::millis(0);
-    })
-    .await;
+    let member = start_without_spare_bytes().await;
     member.names.set_quota(CHUNK as u64);
     let keys = keys(&member.send_heartbeat().await);
     let length_max = |plan: &wire::ChunkPlan| {
@@ -86,8 +85,7 @@ async fn quota_limits_planned_but_unsealed_bytes() {
     let plans = member.files.clone().plan_chunks(asked.clone()).await.unwrap().into_inner().plans;
     assert_eq!(plans.iter().map(length_max).collect::<Vec<_>>(), [10], "the second chunk is beyond the quota");
     asked.chunks.remove(0);
-    let refused = member.files.clone().plan_chunks(asked).await.unwrap_err();
-    assert_eq!(code(refused), (Kind::Full, "E_OVER_RESERVATION".to_owned()));
+    assert_refused(member.files.clone().plan_chunks(asked).await, Kind::Full, "E_OVER_RESERVATION");
 
     let mut attempts = vec![plans[0].attempt.clone()];
     for _ in 0..9 {
@@ -97,17 +95,17 @@ async fn quota_limits_planned_but_unsealed_bytes() {
     }
     attempts.dedup();
     assert_eq!(attempts.len(), 2, "a client that keeps retrying gets the same attempt");
-    assert_eq!(code(member.plan(2, 1).await.unwrap_err()), busy());
+    assert_refused(member.plan(2, 1).await, Kind::Busy, "E_BUSY");
     member.names.act_as_grantee();
-    assert_eq!(code(member.plan(2, 1).await.unwrap_err()), busy(), "all writers share the owner's allowance");
+    // All writers share the owner's allowance.
+    assert_refused(member.plan(2, 1).await, Kind::Busy, "E_BUSY");
 
     // The leftovers of an ended upload stay charged until they are dropped.
-    let ticket = member.names.upload_ticket(member.cluster_id(), 1, CHUNK as u64);
-    member.files.clone().abandon(wire::AbandonRequest { ticket, upload_id: 1 }).await.unwrap();
+    member.abandon(1).await.unwrap();
     let left: Vec<AttemptId> = id_list::decode(&attempts);
     let left: Vec<_> = left.into_iter().map(ReplicaId::first).collect();
     assert_eq!(id_list::decode::<ReplicaId>(&member.send_heartbeat().await.drop_replicas), left);
-    assert_eq!(code(member.plan(2, 1).await.unwrap_err()), busy());
+    assert_refused(member.plan(2, 1).await, Kind::Busy, "E_BUSY");
     member.send_heartbeat_with(&[DISK], &left).await;
     let unused = member.plan(2, 1).await.unwrap().plans.remove(0).attempt;
     member.publish(member.store(2, &content(10)).await).await;
@@ -118,11 +116,7 @@ async fn quota_limits_planned_but_unsealed_bytes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_quota_repeated_chunks_take_a_share_of_the_free_space() {
-    let member = Member::start_with(|config| {
-        config.limits.quota_spare_bytes = ByteCount::new(0);
-        config.timings.drop_delay = Span::millis(0);
-    })
-    .await;
+    let member = start_without_spare_bytes().await;
     let mut small = member.heartbeat_request(&[DISK], &[]);
     small.disks[0].free_bytes = 16 * CHUNK as u64;
     member.nodes().heartbeat(small).await.unwrap();
@@ -132,8 +126,7 @@ async fn without_a_quota_repeated_chunks_take_a_share_of_the_free_space() {
     }
     assert_eq!(attempts.len(), 1 + 4, "the first attempt, plus retries up to 25 % of the free space");
     // The leftovers are dropped without waiting for the next inventory.
-    let ticket = member.names.upload_ticket(member.cluster_id(), 1, CHUNK as u64);
-    member.files.clone().abandon(wire::AbandonRequest { ticket, upload_id: 1 }).await.unwrap();
+    member.abandon(1).await.unwrap();
     assert_eq!(member.send_heartbeat().await.drop_replicas.len(), attempts.len());
 }
 
@@ -158,7 +151,7 @@ async fn requests_beyond_the_limit_are_refused_as_busy() {
     };
     let first = task::spawn(seal(0));
     eventually("the first seal waits for its outcome", async || cluster.waiting.free() == 0).await;
-    assert_eq!(code(seal(1).await.unwrap_err()), busy());
+    assert_refused(seal(1).await, Kind::Busy, "E_BUSY");
     // Each of these requests waits either for a lock that the test holds or in the admission queue.
     let leadership = cluster.require_leadership().unwrap();
     let numbers = leadership.uploads.reserved_numbers().lock().await;
@@ -168,7 +161,7 @@ async fn requests_beyond_the_limit_are_refused_as_busy() {
     });
     let plans: Vec<_> = plans.collect();
     eventually("the admission queue is full", async || cluster.lookups.usage().used == 2).await;
-    assert_eq!(code(member.plan(8, 1).await.unwrap_err()), busy());
+    assert_refused(member.plan(8, 1).await, Kind::Busy, "E_BUSY");
     drop(numbers);
     let outcomes = futures::future::join_all(plans).await;
     assert!(outcomes.iter().any(|outcome| matches!(outcome, Ok(Ok(_)))), "{outcomes:?}");
@@ -201,15 +194,14 @@ async fn full_disk_accepts_only_commands_that_free_space() {
     let member = Member::start_with(|config| config.limits.disk_reserve_bytes = ByteCount::new(u64::MAX)).await;
     let cluster = &member.cluster;
     eventually("the disk counts as full", async || cluster.group.check_space().is_err()).await;
-    let refused = code(member.plan(1, 1).await.unwrap_err());
-    assert_eq!(refused, (Kind::Full, "E_NO_SPACE".to_owned()));
+    assert_refused(member.plan(1, 1).await, Kind::Full, "E_NO_SPACE");
     let leadership = cluster.require_leadership().unwrap();
     let status = crate::cluster::api::status::build(cluster, &leadership).await.unwrap();
     assert!(!status.accepts_files && proto::no_space::is_node_metadata(&status.refuses_because), "{status:?}");
     // An upload is refused even if its sequence number was reserved before the disk filled up, because the upload could
     // not be sealed.
     leadership.uploads.reserved_numbers().lock().await.free.extend(1..9);
-    assert_eq!(code(member.plan(1, 1).await.unwrap_err()), refused);
+    assert_refused(member.plan(1, 1).await, Kind::Full, "E_NO_SPACE");
     let epoch = leadership.epoch;
     let adds = [
         C::ReserveNumbers(log::ReserveNumbers::default()),

@@ -12,7 +12,7 @@ use proto::bulk::grant::DataPlaneKeys;
 use proto::cluster_log::v1 as log;
 use proto::nodes::v1 as nodes;
 
-use super::support::{DISK, Member, code};
+use super::support::{DISK, Member, assert_refused};
 use crate::cluster::core::write_quota::QuotaLimits;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::publish::{self, unpublished::SealedVersion};
@@ -69,8 +69,7 @@ async fn second_incarnation_is_refused_while_the_node_sends_heartbeats() {
     .await;
     let heartbeat = member.heartbeat_request(&[DISK], &[]);
     let copy = nodes::HeartbeatRequest { incarnation: vec![7; 16].into(), ..heartbeat.clone() };
-    let refused = member.nodes().heartbeat(copy).await.unwrap_err();
-    assert_eq!(code(refused), (Kind::Conflict, "E_SECOND_INCARNATION".to_owned()));
+    assert_refused(member.nodes().heartbeat(copy).await, Kind::Conflict, "E_SECOND_INCARNATION");
     let heard = member.nodes().heartbeat(heartbeat).await.unwrap().into_inner();
     assert!(heard.rival_heard, "the node learns of the duplicate process");
 }

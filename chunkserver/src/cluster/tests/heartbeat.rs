@@ -14,9 +14,9 @@ use common::time::{Clock, ManualTime};
 use common::units::{ByteCount, Span};
 use dbfs_tests::eventually;
 use dbfs_tests::simulated_disk::{Faults, SimulatedDisk};
-use proto::files::v1::ReportCopiesRequest;
+use proto::files::v1::{ChunkReceipt, ReportCopiesRequest};
 
-use super::support::Member;
+use super::support::{Member, attempt};
 use crate::cluster::store::replica;
 use crate::control::heartbeat::{self, HeartbeatSender};
 use crate::control::inventory::{self, Reporter};
@@ -33,16 +33,22 @@ use chunkstore::writer::Begun;
 async fn open(member: &Member, time: &ManualTime) -> (Store, SimulatedDisk) {
     let random = Random::seeded(5);
     let disk = SimulatedDisk::new("disk", ByteCount::mib(64), time.clock(), random.clone());
+    (open_on(member, &disk, random).await, disk)
+}
+
+pub(super) async fn open_on(member: &Member, disk: &SimulatedDisk, random: Random) -> Store {
     let owner = Identity { cluster: member.cluster_id(), node: member.cluster.node_id() };
     let config = StoreConfig { reserve_bytes: ByteCount::mib(2), ..StoreConfig::default() };
-    let disks = vec![(disk.disk(), None)];
-    let opened = Store::open_on(&config, owner, Clock::real(), random, disks).await;
-    (opened.0, disk)
+    Store::open_on(&config, owner, Clock::real(), random, vec![(disk.disk(), None)]).await.0
 }
 
 fn link(member: &Member) -> Arc<LeaderLink> {
     let cluster = Arc::clone(&member.cluster);
     Arc::new(LeaderLink::new(cluster, Network::tcp(None), member.tls()))
+}
+
+pub(super) fn reporter(member: &Member, store: Store) -> Reporter {
+    Reporter { cluster: Arc::clone(&member.cluster), link: link(member), store, wanted: Arc::default() }
 }
 
 fn heartbeat_sender(member: &Member, store: &Store) -> HeartbeatSender {
@@ -65,12 +71,14 @@ fn heartbeat_sender(member: &Member, store: &Store) -> HeartbeatSender {
 /// The content of every attempt.
 const CONTENT: &[u8] = &[0xa7; 3000];
 
-async fn write(store: &Store, attempt: AttemptId, upload: u64, version: u64) {
+/// Stores the chunk that `receipt` names, and returns its attempt.
+pub(super) async fn write(store: &Store, receipt: &ChunkReceipt) -> AttemptId {
+    let attempt = attempt(receipt);
     let meta = RecordMeta {
         replica: ReplicaId::first(attempt),
-        upload: ClusterUploadSeq::new(upload),
-        version: VersionId::new(version),
-        index: 0,
+        upload: ClusterUploadSeq::new(receipt.upload_number),
+        version: VersionId::new(receipt.version),
+        index: receipt.index,
         path_hint: String::new(),
     };
     let length = CONTENT.len() as u64;
@@ -80,14 +88,13 @@ async fn write(store: &Store, attempt: AttemptId, upload: u64, version: u64) {
     let sums = proto::bulk::blocks::checksums(attempt, 0, CONTENT);
     writer.append(Bytes::from_static(CONTENT), &sums).await.unwrap();
     writer.finish(Digest::new([1; 32])).await.unwrap();
+    attempt
 }
 
 /// Publishes a version whose only chunk is in `store`. Returns the attempt.
 async fn publish(member: &Member, store: &Store, upload: u64) -> AttemptId {
     let request = member.store(upload, CONTENT).await;
-    let receipt = request.receipts[0].clone();
-    let attempt = AttemptId::try_from(receipt.attempt.as_ref()).unwrap();
-    write(store, attempt, receipt.upload_number, receipt.version).await;
+    let attempt = write(store, &request.receipts[0]).await;
     member.publish(request).await;
     attempt
 }
@@ -114,10 +121,7 @@ async fn a_node_whose_disk_hangs_stays_live() {
         let before = heard();
         eventually("a heartbeat arrives while the node's disk hangs", async || heard() > before).await;
     }
-    let dropped = || {
-        let reclaimed = cluster.metrics.reclaimed.with_label_values(&["dropped"]);
-        reclaimed.get()
-    };
+    let dropped = || cluster.metrics.reclaimed.with_label_values(&["dropped"]).get();
     assert_eq!(dropped(), 0);
     disk.set_faults(Faults::default());
     eventually("the drop is reported", async || {
@@ -182,7 +186,7 @@ async fn copy_reported_by_a_reader_is_verified_by_its_node() {
             publish(&member, &store, 1).await
         } else {
             let request = member.store(1, CONTENT).await;
-            let attempt = AttemptId::try_from(request.receipts[0].attempt.as_ref()).unwrap();
+            let attempt = attempt(&request.receipts[0]);
             member.seal(request).await;
             attempt
         };
@@ -234,19 +238,13 @@ async fn inventory_drops_only_dead_attempts() {
     let (store, _disk) = open(&member, &ManualTime::default()).await;
     let named = publish(&member, &store, 1).await;
     let open = member.store(2, CONTENT).await.receipts.remove(0);
-    let in_flight = AttemptId::try_from(open.attempt.as_ref()).unwrap();
-    write(&store, in_flight, open.upload_number, open.version).await;
+    let in_flight = write(&store, &open).await;
     // This attempt's upload number is in the same reserved block, but no upload has it, as if its leader had died.
-    let dead = AttemptId::new(Epoch::new(1), 1 << 30);
-    write(&store, dead, open.upload_number + 50, 3).await;
+    let attempt = AttemptId::new(Epoch::new(1), 1 << 30).to_bytes().to_vec().into();
+    let unowned = ChunkReceipt { attempt, upload_number: open.upload_number + 50, version: 3, ..open };
+    let dead = write(&store, &unowned).await;
 
-    let reporter = Reporter {
-        cluster: Arc::clone(&member.cluster),
-        link: link(&member),
-        store: store.clone(),
-        wanted: Arc::default(),
-    };
-    let reporting = task::spawn(inventory::run(reporter));
+    let reporting = task::spawn(inventory::run(reporter(&member, store.clone())));
     let stored = || {
         let items = store.inventory(None, None, 9);
         items.iter().map(|item| item.replica.attempt()).collect::<Vec<_>>()

@@ -1,38 +1,25 @@
 //! Tests that a node's inventory lists only the ranges that have changed or that the leader has not settled
 //! (confirmed).
 
-use std::sync::Arc;
-
-use common::checksum::{block_checksum, crc64};
-use common::ids::{ClusterUploadSeq, Digest, Epoch, ReplicaId, VersionId};
-use common::net::Network;
+use common::checksum::crc64;
+use common::ids::{Epoch, ReplicaId};
 use common::random::Random;
 use common::time::Clock;
 use common::units::ByteCount;
 use dbfs_tests::simulated_disk::SimulatedDisk;
 use proto::files::v1 as wire;
 
+use super::heartbeat::{open_on, write};
 use super::support::{DISK, Member, attempt};
-use crate::control::LeaderLink;
 use crate::control::inventory::{Reporter, SettledRanges, report_changes};
 use crate::node::HeartbeatUpdate;
 use chunkstore::Store;
-use chunkstore::config::StoreConfig;
-use chunkstore::disk_identity::Identity;
-use chunkstore::record::RecordMeta;
-use chunkstore::writer::Begun;
 
 /// Returns a reporter whose store is on the disk that the cluster has recorded for this member.
 async fn reporter(member: &Member) -> Reporter {
-    let cluster = Arc::clone(&member.cluster);
     let random = Random::seeded(6);
-    let owner = Identity { cluster: cluster.cluster_id(), node: cluster.node_id() };
-    let config = StoreConfig { reserve_bytes: ByteCount::mib(2), ..StoreConfig::default() };
     let new_disk = || SimulatedDisk::new("disk", ByteCount::mib(64), Clock::real(), random.clone());
-    let open = async |disk: &SimulatedDisk| {
-        let disks = vec![(disk.disk(), None)];
-        Store::open_on(&config, owner, Clock::real(), random.clone(), disks).await.0
-    };
+    let open = async |disk: &SimulatedDisk| open_on(member, disk, random.clone()).await;
     let (other, disk) = (new_disk(), new_disk());
     let other_id = open(&other).await.usage()[0].disk;
     let identity = String::from_utf8(other.content("identity").unwrap()).unwrap();
@@ -41,28 +28,13 @@ async fn reporter(member: &Member) -> Reporter {
     disk.plant("identity", format!("{body}check: {:016x}\n", crc64(body.as_bytes())).as_bytes());
     let store = open(&disk).await;
     assert_eq!(store.usage()[0].disk, DISK);
-    let link = LeaderLink::new(Arc::clone(&cluster), Network::tcp(None), member.tls());
-    Reporter { cluster, link: Arc::new(link), store, wanted: Arc::default() }
+    super::heartbeat::reporter(member, store)
 }
 
 /// Stores the chunks named in the receipts of `request`.
 async fn store_chunks(store: &Store, request: &wire::SealRequest) {
     for receipt in &request.receipts {
-        let attempt = attempt(receipt);
-        let meta = RecordMeta {
-            replica: ReplicaId::first(attempt),
-            upload: ClusterUploadSeq::new(receipt.upload_number),
-            version: VersionId::new(receipt.version),
-            index: receipt.index,
-            path_hint: String::new(),
-        };
-        let Begun::Writing(mut writer) = store.begin(meta, 5, None).await.unwrap() else {
-            panic!("stored twice");
-        };
-        let bytes = prost::bytes::Bytes::from_static(b"bytes");
-        let sums = [block_checksum(attempt, 0, &bytes)];
-        writer.append(bytes, &sums).await.unwrap();
-        writer.finish(Digest::new([1; 32])).await.unwrap();
+        write(store, receipt).await;
     }
 }
 
@@ -82,8 +54,7 @@ async fn settled_ranges_are_not_reported_again() {
     for _ in 0..3 {
         assert_eq!(report_changes(&reporter, &mut settled).await.unwrap(), 4);
     }
-    let abandon = wire::AbandonRequest { ticket: open.ticket.clone(), upload_id: 2 };
-    member.files.clone().abandon(abandon).await.unwrap();
+    member.abandon(2).await.unwrap();
     let orphan = attempt(&open.receipts[0]);
     while reporter.store.stored(orphan).await.is_ok() {
         assert_eq!(report_changes(&reporter, &mut settled).await.unwrap(), 4);
@@ -106,11 +77,7 @@ async fn new_leader_receives_the_full_inventory_and_finds_orphans() {
     assert_eq!(report_changes(&reporter, &mut settled).await.unwrap(), 0);
     let orphan = attempt(&released.receipts[0]);
     member.names.release(2);
-    let dropped = || {
-        let reclaimed = member.cluster.metrics.reclaimed.with_label_values(&["dropped"]);
-        reclaimed.get() > 0
-    };
-    while !dropped() {
+    while member.cluster.metrics.reclaimed.with_label_values(&["dropped"]).get() == 0 {
         // The node reports the replica as dropped, but keeps it on disk.
         member.send_heartbeat_with(&[DISK], &[ReplicaId::first(orphan)]).await;
     }

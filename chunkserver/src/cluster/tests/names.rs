@@ -95,22 +95,14 @@ impl FakeNames {
         state.releases.push(wire::Release { sequence, version });
     }
 
-    #[allow(dead_code, reason = "only the tests of whole clusters use it")]
     pub(super) fn set_copies(&self, copies: u32) {
         self.state.lock().copies = Some(copies);
     }
 
     /// Issues an order, which heartbeat replies carry from now on. Returns its number.
-    pub(super) fn order(&self, node: wire::NodeOrder) -> u64 {
-        self.issue(Order::Node(node))
-    }
-
-    /// Like [`Self::order`], for any kind of order.
     pub(super) fn issue(&self, order: Order) -> u64 {
-        let mut state = self.state.lock();
-        let number = state.order.as_ref().map_or(1, |last| last.number + 1);
-        let order = Some(order);
-        state.order = Some(wire::ClusterOrder { number, order, ..wire::ClusterOrder::default() });
+        let number = self.state.lock().order.as_ref().map_or(1, |last| last.number + 1);
+        self.issue_as(number, order);
         number
     }
 
@@ -158,17 +150,6 @@ impl FakeNames {
 
     pub(super) fn upload_ticket(&self, cluster: ClusterId, upload: u64, chunk_bytes: u64) -> prost::bytes::Bytes {
         let size_max = self.state.lock().size_max;
-        self.limited_ticket(cluster, upload, chunk_bytes, size_max)
-    }
-
-    /// A ticket for an upload of at most `size_max` bytes.
-    pub(super) fn limited_ticket(
-        &self,
-        cluster: ClusterId,
-        upload: u64,
-        chunk_bytes: u64,
-        size_max: Option<u64>,
-    ) -> prost::bytes::Bytes {
         let copies = self.state.lock().copies.unwrap_or(2);
         let charged_to = self.state.lock().is_grantee.then_some(1);
         self.sign(Purpose::Upload(ticket::Upload {
@@ -283,23 +264,17 @@ impl Registry for FakeNames {
         let mut outcomes = Vec::new();
         for item in &request.items {
             *state.received.published.entry(item.upload_id).or_default() += 1;
+            let mut outcome = wire::PublishOutcome { upload_id: item.upload_id, ..wire::PublishOutcome::default() };
             if state.puzzling.contains(&item.upload_id) {
-                outcomes.push(wire::PublishOutcome {
-                    upload_id: item.upload_id,
-                    refused_code: "E_STATE_LOST".to_owned(),
-                    undecided: true,
-                    ..wire::PublishOutcome::default()
-                });
-                continue;
+                outcome.undecided = true;
+                outcome.refused_code = "E_STATE_LOST".to_owned();
+            } else if state.refuse.contains(&item.upload_id) {
+                outcome.refused_code = "E_CONDITION".to_owned();
+                outcome.refused_message = "it changed".to_owned();
+            } else {
+                outcome.published = true;
             }
-            let refused = state.refuse.contains(&item.upload_id);
-            outcomes.push(wire::PublishOutcome {
-                upload_id: item.upload_id,
-                published: !refused,
-                refused_code: if refused { "E_CONDITION".to_owned() } else { String::new() },
-                refused_message: if refused { "it changed".to_owned() } else { String::new() },
-                ..wire::PublishOutcome::default()
-            });
+            outcomes.push(outcome);
         }
         if state.lost_answers > 0 && !request.items.is_empty() {
             state.lost_answers -= 1;

@@ -1,7 +1,7 @@
 //! Tests the leader's scan for under-replicated chunks (the survey), and an administrator's controls for repair and
 //! scrubbing.
 
-use common::ids::{AttemptId, ClusterUploadSeq, Generation, ReplicaId, VersionId};
+use common::ids::{ClusterUploadSeq, Generation, ReplicaId, VersionId};
 use dbfs_tests::eventually;
 use prost::bytes::Bytes;
 use proto::bulk::grant::{self, Grant};
@@ -19,7 +19,7 @@ use crate::id_list;
 async fn chunks_that_the_queue_has_missed_are_found() {
     let member = Member::start().await;
     let request = member.store(1, b"on one node").await;
-    let attempt = AttemptId::try_from(request.receipts[0].attempt.as_ref()).unwrap();
+    let attempt = support::attempt(&request.receipts[0]);
     member.publish(request).await;
     let leadership = member.cluster.require_leadership().unwrap();
     let missing = || leadership.repairs.count_known();
@@ -41,7 +41,7 @@ async fn order(member: &Member, repair: RepairOrder) {
 /// Stores a chunk, reports its only replica as damaged, and leases the copy operation that replaces it.
 async fn lease_a_copy(member: &Member) -> PlannedCopy {
     let request = member.store(1, b"damaged").await;
-    let first = ReplicaId::first(AttemptId::try_from(request.receipts[0].attempt.as_ref()).unwrap());
+    let first = ReplicaId::first(support::attempt(&request.receipts[0]));
     member.publish(request).await;
     let (cluster, beat) = (&member.cluster, member.heartbeat_request(&[DISK], &[]));
     let damaged = id_list::encode([first.to_bytes()]);
@@ -148,7 +148,7 @@ async fn unrecorded_copy_is_dropped_only_if_the_recorded_one_is_intact() {
         let request = member.store(upload, b"stored twice").await;
         let receipt = request.receipts[0].clone();
         member.publish(request).await;
-        let attempt = AttemptId::try_from(receipt.attempt.as_ref()).unwrap();
+        let attempt = support::attempt(&receipt);
         let unrecorded = ReplicaId::new(attempt, Generation::new(99));
         let items = [(unrecorded, ClusterUploadSeq::new(receipt.upload_number), VersionId::new(receipt.version))];
         assert!(member.inventory(&items).await.drop_replicas.is_empty());

@@ -232,9 +232,18 @@ impl Member {
         reply
     }
 
+    pub(super) fn upload_ticket(&self, upload: u64) -> bytes::Bytes {
+        self.names.upload_ticket(self.cluster_id(), upload, CHUNK as u64)
+    }
+
+    pub(super) async fn abandon(&self, upload_id: u64) -> tonic::Result<()> {
+        let request = wire::AbandonRequest { ticket: self.upload_ticket(upload_id), upload_id };
+        self.files.clone().abandon(request).await.map(drop)
+    }
+
     pub(super) fn plan_request(&self, upload: u64, chunks: u32) -> wire::PlanChunksRequest {
         wire::PlanChunksRequest {
-            ticket: self.names.upload_ticket(self.cluster_id(), upload, CHUNK as u64),
+            ticket: self.upload_ticket(upload),
             upload_id: upload,
             chunks: (0..chunks).map(|index| wire::ChunkRequest { index, ..wire::ChunkRequest::default() }).collect(),
             ..Default::default()
@@ -267,7 +276,7 @@ impl Member {
             wire::ChunkReceipt::from(&Receipt { statement, copies: vec![copy] })
         });
         wire::SealRequest {
-            ticket: self.names.upload_ticket(self.cluster_id(), upload, CHUNK as u64),
+            ticket: self.upload_ticket(upload),
             upload_id: upload,
             receipts: receipts.collect(),
             size: content.len() as u64,
@@ -308,13 +317,9 @@ impl Member {
         upload: u64,
         receipt: &wire::ChunkReceipt,
     ) -> Result<wire::ChunkLocation, tonic::Status> {
-        let request = wire::LocateChunkRequest {
-            ticket: self.names.upload_ticket(self.cluster_id(), upload, CHUNK as u64),
-            upload_id: upload,
-            receipt: Some(receipt.clone()),
-        };
-        let located = self.files.clone().locate_chunk(request).await;
-        located.map(tonic::Response::into_inner)
+        let ticket = self.upload_ticket(upload);
+        let request = wire::LocateChunkRequest { ticket, upload_id: upload, receipt: Some(receipt.clone()) };
+        self.files.clone().locate_chunk(request).await.map(tonic::Response::into_inner)
     }
 
     pub(super) async fn inventory(&self, items: &[(ReplicaId, ClusterUploadSeq, VersionId)]) -> nodes::InventoryReply {
@@ -353,6 +358,11 @@ pub(super) fn content(length: usize) -> Vec<u8> {
 
 pub(super) fn attempt(receipt: &wire::ChunkReceipt) -> AttemptId {
     AttemptId::try_from(receipt.attempt.as_ref()).unwrap()
+}
+
+#[track_caller]
+pub(super) fn assert_refused<T: std::fmt::Debug>(result: tonic::Result<T>, kind: Kind, expected: &str) {
+    assert_eq!(code(result.unwrap_err()), (kind, expected.to_owned()));
 }
 
 /// Returns the kind and the code of an error.
