@@ -41,7 +41,6 @@ fn address(host: u8) -> IpAddr {
 async fn forwarded_address_counts_only_from_a_gateway() {
     let installation = Installation::start(Shape::SMALLEST);
     let (admin, supernode) = (Actor::admin(&installation), &installation.processes[0].control);
-    until("the audit log", || installation.try_run(["audit"]));
     for user in ["ann", "bob"] {
         admin.add_user(&installation, user);
     }

@@ -1,6 +1,6 @@
 //! The requests of the `Mounts` service, in the bucket `owner`.
 
-use dbfs_tests::{Installation, eventually};
+use dbfs_tests::Installation;
 use proto::error::RpcError;
 use proto::mounts::ROOT_NUMBER;
 use proto::mounts::v1 as mounts;
@@ -39,8 +39,8 @@ impl Mounts {
     ) -> Self {
         let number = async |directory, name: &str| {
             let request = lookup(Some(Place { directory, name: name.into() }), false);
-            let ask = async || MountsClient::new(supernode.clone()).lookup(owner.request(request.clone())).await;
-            eventually("the latest feature level", ask).await.into_inner().node.unwrap().inode.unwrap().number
+            let reply = MountsClient::new(supernode.clone()).lookup(owner.request(request)).await.unwrap();
+            reply.into_inner().node.unwrap().inode.unwrap().number
         };
         let directory = number(ROOT_NUMBER, "owner").await;
         let file = number(directory, "file").await;

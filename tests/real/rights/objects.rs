@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use dbfs_tests::{Installation, eventually};
+use dbfs_tests::Installation;
 use proto::access::v1 as access;
 use proto::access::v1::access_client::AccessClient;
 use proto::error::RpcError;
@@ -46,11 +46,7 @@ impl Objects {
         let time = to_names.hello(hello()).await.unwrap().into_inner().names_time_millis;
         let purpose = Some(Purpose::Object(objects::ObjectWrite { key: "new".into(), ..Default::default() }).into());
         let opening = names::OpenUploadRequest { purpose, ..open(time, "/owner/new", [4; 16]) };
-        let opened = eventually("the latest feature level", async || {
-            to_names.clone().open_upload(owner.request(opening.clone())).await
-        })
-        .await;
-        let upload = opened.into_inner().upload_id;
+        let upload = to_names.open_upload(owner.request(opening)).await.unwrap().into_inner().upload_id;
         let [multipart, retained, until_millis] = [0, 0, DISTANT_MILLIS].map(AtomicU64::new);
         let this = Self { supernode, admin: admin.clone(), source, upload, multipart, retained, until_millis };
         this.create(change("", Action::SetVersioning(objects::VersioningState::Enabled.into()))).await;

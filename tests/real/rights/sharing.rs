@@ -68,8 +68,6 @@ pub(super) struct Sharing {
 impl Sharing {
     pub(super) async fn prepare(supernode: Channel, admin: &Caller, owner: &Caller) -> Self {
         let sharing = Self { supernode, admin: admin.clone(), key: Mutex::default(), owner: owner.clone() };
-        let list = || admin.request(access::ListSharesRequest::default());
-        eventually("the latest feature level", async || sharing.client().list_shares(list()).await).await;
         sharing.create_group("team").await;
         sharing.create_group("doomed").await;
         sharing.replace_key().await;

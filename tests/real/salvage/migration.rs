@@ -94,7 +94,6 @@ fn pre_release_data_is_migrated_despite_a_crash() {
 #[test]
 fn groups_grants_and_restrictions_are_carried_over() {
     let (source, target) = (StoppedInstallation::from_fixture("2e651d6.tar.gz"), Installation::start(SHAPE));
-    until("the supernodes to support restrictions", || target.try_run(["share", "list"]));
     target.run(["bucket", "create", "ann"]).ok();
     assert_eq!(salvage(&target, &source, &["--no-tiers"]).code, 6, "the bucket has another owner");
     target.run(["bucket", "delete", "--yes", "ann"]).ok();

@@ -17,7 +17,6 @@ const LIFETIME: Duration = Duration::from_secs(20);
 async fn keys_links_and_logins_expire_during_an_outage() {
     let settings = [("DBFS__SUPERNODE__TIMINGS__TOKEN_LIFETIME", "20s")];
     let mut installation = Installation::start_with_gateways(Shape::SMALLEST, 1, &settings);
-    until("the supernodes to support links", || installation.try_run(["share", "list"]));
     let admin = Actor::admin(&installation);
     let lasting = admin.create_key("--expires 1h");
     let with_password = connect(&installation).await;

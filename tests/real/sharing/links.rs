@@ -20,7 +20,6 @@ use crate::rights::calls::{PASSWORD, hello, open};
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn supernodes_keep_restrictions_links_and_upload_progress() {
     let installation = Installation::start(Shape::SMALLEST);
-    until("the supernodes to support links", || installation.try_run(["share", "list"]));
     let (admin, supernode) = (Actor::admin(&installation), &installation.processes[0].control);
     let ann = admin.add_user(&installation, "ann");
     write_generated(&installation.scratch().join("fits"), 1024, 1);
