@@ -33,8 +33,7 @@ impl Caller {
     /// A caller without a certificate.
     pub(crate) fn client(installation: &Installation, name: &'static str, rights: &'static [&'static str]) -> Self {
         let ca = std::fs::read_to_string(installation.data().join("ca/ca.pem")).unwrap();
-        let config = |alpn| Arc::new(tls::client_config(&ca, alpn).unwrap());
-        Self::with(name, rights, config(ALPN_CONTROL), config(ALPN_BULK))
+        Self::with(name, rights, |alpn| tls::client_config(&ca, alpn).unwrap())
     }
 
     /// A caller with a certificate of the installation.
@@ -81,28 +80,21 @@ impl Caller {
     /// A caller with the identity in the directory `identity`.
     pub(crate) fn with_identity(name: &'static str, rights: &'static [&'static str], identity: &Path) -> Self {
         let identity = Identity::load(identity).unwrap();
-        let config = |alpn| Arc::new(identity.client_config(alpn).unwrap());
-        Self::with(name, rights, config(ALPN_CONTROL), config(ALPN_BULK))
+        Self::with(name, rights, |alpn| identity.client_config(alpn).unwrap())
     }
 
-    fn with(
-        name: &'static str,
-        rights: &'static [&'static str],
-        control: Arc<ClientConfig>,
-        bulk: Arc<ClientConfig>,
-    ) -> Self {
-        let none = Vec::new;
+    fn with(name: &'static str, rights: &'static [&'static str], config: impl Fn(&[u8]) -> ClientConfig) -> Self {
         Self {
             name,
             rights,
             token: String::new(),
             store_token: None,
-            upload_ticket: none(),
-            read_ticket: none(),
-            write_grant: none(),
-            read_grant: none(),
-            control,
-            bulk,
+            upload_ticket: Vec::new(),
+            read_ticket: Vec::new(),
+            write_grant: Vec::new(),
+            read_grant: Vec::new(),
+            control: Arc::new(config(ALPN_CONTROL)),
+            bulk: Arc::new(config(ALPN_BULK)),
         }
     }
 

@@ -9,7 +9,7 @@ use common::ids::{AttemptId, ClusterId, ClusterUploadSeq, Epoch, KeyId, NodeId, 
 use common::net::Network;
 use common::time::{Clock, ClusterTime};
 use common::tls::{Identity, Role};
-use dbfs_tests::{Installation, write_generated};
+use dbfs_tests::Installation;
 use futures::stream::iter;
 use proto::audit::v1 as audit;
 use proto::audit::v1::audit_client::AuditClient;
@@ -166,12 +166,16 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
     if let Some(method) = method.strip_prefix("dbfs.mounts.v1.Mounts/") {
         return world.mounts.call(caller, to, method).await;
     }
-    let path = || "/owner/file".to_owned();
+    let path = "/owner/file".to_owned();
     // The directory is not empty, so the deletion fails after the permission check.
     let deletion = names::DeleteRequest { path: "/owner/full".to_owned(), ..Default::default() };
     let upload_id = world.upload;
-    let upload = || Bytes::from(caller.upload_ticket.clone());
-    let envelope = envelope(&world.cluster, world.data.node.get());
+    let ticket = Bytes::from(caller.upload_ticket.clone());
+    let user = "owner".to_owned();
+    let cluster = "alpha".to_owned();
+    let cluster_id = world.cluster.clone();
+    let node_id = world.data.node.get();
+    let envelope = envelope(&cluster_id, node_id);
     match method.strip_prefix("dbfs.").unwrap() {
         "server.v1.Server/Inspect" => ask!(ServerClient.inspect(InspectRequest {})),
         // Without a name, the request fails after the permission check.
@@ -185,10 +189,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "names.v1.Names/CreateUser" => ask!(NamesClient.create_user(names::CreateUserRequest::default())),
         "names.v1.Names/ListUsers" => ask!(NamesClient.list_users(names::ListUsersRequest::default())),
         "names.v1.Names/SetPassword" => {
-            ask!(
-                NamesClient
-                    .set_password(names::SetPasswordRequest { user: "owner".to_owned(), password: String::new() })
-            )
+            ask!(NamesClient.set_password(names::SetPasswordRequest { user, password: String::new() }))
         }
         "names.v1.Names/SetUserEnabled" => {
             ask!(
@@ -198,10 +199,10 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         }
         // An unknown role is refused after the permission check.
         "names.v1.Names/SetRole" => {
-            ask!(NamesClient.set_role(names::SetRoleRequest { user: "owner".to_owned(), role: 0 }))
+            ask!(NamesClient.set_role(names::SetRoleRequest { user, role: 0 }))
         }
         "names.v1.Names/SetQuota" => {
-            ask!(NamesClient.set_quota(names::SetQuotaRequest { user: "owner".to_owned(), quota_bytes: None }))
+            ask!(NamesClient.set_quota(names::SetQuotaRequest { user, quota_bytes: None }))
         }
         "names.v1.Names/ListBuckets" => ask!(NamesClient.list_buckets(names::ListBucketsRequest {})),
         "names.v1.Names/SetBucket" => {
@@ -209,7 +210,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         }
         // A future-dated idempotency key is refused after the permission check, so no user is logged out.
         "names.v1.Names/Logout" => {
-            let mut request = caller.request(names::LogoutRequest { user: "owner".to_owned() });
+            let mut request = caller.request(names::LogoutRequest { user });
             let key = "09".repeat(16).parse().unwrap();
             request.metadata_mut().insert(proto::IDEMPOTENCY_KEY_HEADER, key);
             request.metadata_mut().insert(proto::IDEMPOTENCY_BORN_HEADER, (1_u64 << 60).into());
@@ -228,11 +229,11 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         }
         "names.v1.Names/BatchStat" => {
             ask_item!(batch_stat(names::BatchStatRequest {
-                items: vec![names::StatRequest { path: path(), ..Default::default() }]
+                items: vec![names::StatRequest { path, ..Default::default() }]
             }))
         }
         "names.v1.Names/BatchResolve" => {
-            let items = vec![names::ResolveRequest { path: path(), ..names::ResolveRequest::default() }];
+            let items = vec![names::ResolveRequest { path, ..Default::default() }];
             ask_item!(batch_resolve(names::BatchResolveRequest { items }))
         }
         "names.v1.Names/BatchDelete" => {
@@ -247,43 +248,36 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
             ask!(NamesClient.abort_upload(names::AbortUploadRequest { upload_id: world.doomed }))
         }
         "names.v1.Names/Resolve" => {
-            ask!(NamesClient.resolve(names::ResolveRequest { path: path(), ..names::ResolveRequest::default() }))
+            ask!(NamesClient.resolve(names::ResolveRequest { path, ..Default::default() }))
         }
-        "names.v1.Names/Stat" => ask!(NamesClient.stat(names::StatRequest { path: path(), ..Default::default() })),
+        "names.v1.Names/Stat" => ask!(NamesClient.stat(names::StatRequest { path, ..Default::default() })),
         "names.v1.Names/List" => {
-            ask!(NamesClient.list(names::ListRequest { path: "/owner".to_owned(), ..names::ListRequest::default() }))
+            ask!(NamesClient.list(names::ListRequest { path: "/owner".to_owned(), ..Default::default() }))
         }
         "names.v1.Names/Search" => ask!(NamesClient.search(names::SearchRequest {
             path: "/owner".to_owned(),
             pattern: "file".to_owned(),
-            ..names::SearchRequest::default()
+            ..Default::default()
         })),
         "names.v1.Names/MakeDirectory" => ask!(NamesClient.make_directory(directory("/owner/directory"))),
         "names.v1.Names/Rename" => ask!(NamesClient.rename(names::RenameRequest {
-            from: path(),
+            from: path,
             to: "/owner/occupied".to_owned(),
             replace: false,
         })),
         "names.v1.Names/Delete" => ask!(NamesClient.delete(deletion)),
         "names.v1.Names/Delete with if_version" => {
-            ask!(NamesClient.delete(names::DeleteRequest {
-                path: path(),
-                if_version: Some(world.version + 1),
-                ..deletion
-            }))
+            ask!(NamesClient.delete(names::DeleteRequest { path, if_version: Some(world.version + 1), ..deletion }))
         }
         "names.v1.Names/Status" => ask!(NamesClient.status(names::StatusRequest {})),
         "names.v1.Names/SetRepair" => {
-            ask!(NamesClient.set_repair(names::SetRepairRequest {
-                cluster: "alpha".to_owned(),
-                ..names::SetRepairRequest::default()
-            }))
+            ask!(NamesClient.set_repair(names::SetRepairRequest { cluster, ..Default::default() }))
         }
         "names.v1.Names/OrderNode" => ask!(NamesClient.order_node(names::OrderNodeRequest {
-            cluster: "alpha".to_owned(),
+            cluster,
             node_id: 1,
             verb: names::NodeVerb::Undrain.into(),
-            ..names::OrderNodeRequest::default()
+            ..Default::default()
         })),
         "names.v1.Names/RetireCluster" => {
             ask!(NamesClient.retire_cluster(names::RetireClusterRequest { name: "alpha".to_owned() }))
@@ -313,17 +307,17 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "tier.v1.Tiers/ChangeTiers" => ask!(TiersClient.change_tiers(tier::ChangeTiersRequest::default())),
         "tier.v1.Tiers/ListTiers" => ask!(TiersClient.list_tiers(tier::ListTiersRequest {})),
         "trash.v1.Trash/List" => {
-            ask!(TrashClient.list(trash::ListRequest { path: "/owner".to_owned(), ..trash::ListRequest::default() }))
+            ask!(TrashClient.list(trash::ListRequest { path: "/owner".to_owned(), ..Default::default() }))
         }
         "trash.v1.Trash/Forecast" => {
-            ask!(TrashClient.forecast(trash::ForecastRequest { path: path(), ..Default::default() }))
+            ask!(TrashClient.forecast(trash::ForecastRequest { path, ..Default::default() }))
         }
         // Both restores have a target path that already exists.
         "trash.v1.Trash/Restore" => {
             ask!(TrashClient.restore(trash::RestoreRequest { trash_id: world.trash, ..Default::default() }))
         }
         "trash.v1.Trash/Restore to another path" => {
-            ask!(TrashClient.restore(trash::RestoreRequest { part: String::new(), trash_id: world.trash, to: path() }))
+            ask!(TrashClient.restore(trash::RestoreRequest { part: String::new(), trash_id: world.trash, to: path }))
         }
         "trash.v1.Trash/Empty" => ask!(TrashClient.empty(trash::EmptyRequest {
             path: "/owner".to_owned(),
@@ -341,88 +335,63 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
             selection: Some(loss::list_references_request::Selection::Unreadable(false)),
         })),
         "loss.v1.Losses/WriteOff" => ask!(LossesClient.write_off(loss::WriteOffRequest::default())),
-        "backup.v1.Backups/Reconcile" => ask!(
-            BackupsClient.reconcile(backup::ReconcileRequest { cluster: "alpha".to_owned(), ..Default::default() })
-        ),
+        "backup.v1.Backups/Reconcile" => {
+            ask!(BackupsClient.reconcile(backup::ReconcileRequest { cluster, ..Default::default() }))
+        }
         "backup.v1.Backups/ConfirmRecovery" => {
             ask!(BackupsClient.confirm_recovery(backup::ConfirmRecoveryRequest::default()))
         }
-        "backup.v1.ClusterMetadata/Ask" => ask!(
-            ClusterMetadataClient
-                .ask(backup::ClusterRequest { cluster_id: world.cluster.clone(), ..Default::default() })
-        ),
+        "backup.v1.ClusterMetadata/Ask" => {
+            ask!(ClusterMetadataClient.ask(backup::ClusterRequest { cluster_id, ..Default::default() }))
+        }
         "audit.v1.Audit/Append" => ask!(AuditClient.append(audit::AppendRequest::default())),
         // An unknown generation is refused after the permission check.
         "registry.v1.Registry/Heartbeat" => ask!(RegistryClient.heartbeat(registry::HeartbeatRequest {
-            cluster_id: world.cluster.clone(),
+            cluster_id,
             epoch: u64::MAX,
             feature_level: u32::MAX,
             status: Some(names::ClusterStatus {
                 name: "alpha".to_owned(),
                 space: Some(names::ClusterSpace::default()),
                 generation: u64::MAX,
-                ..names::ClusterStatus::default()
+                ..Default::default()
             }),
-            ..registry::HeartbeatRequest::default()
+            ..Default::default()
         })),
-        "registry.v1.Registry/Publish" => ask!(RegistryClient.publish(registry::PublishRequest {
-            cluster_id: world.cluster.clone(),
-            ..registry::PublishRequest::default()
-        })),
-        "registry.v1.Registry/BeginMoves" => {
-            ask!(RegistryClient.begin_moves(registry::BeginMovesRequest {
-                cluster_id: world.cluster.clone(),
-                ..registry::BeginMovesRequest::default()
-            }))
+        "registry.v1.Registry/Publish" => {
+            ask!(RegistryClient.publish(registry::PublishRequest { cluster_id, ..Default::default() }))
         }
-        "registry.v1.Registry/PollCopies" => ask!(
-            RegistryClient
-                .poll_copies(registry::PollCopiesRequest { cluster_id: world.cluster.clone(), ..Default::default() })
-        ),
-        "registry.v1.Registry/PollFolds" => ask!(
-            RegistryClient
-                .poll_folds(registry::PollFoldsRequest { cluster_id: world.cluster.clone(), ..Default::default() })
-        ),
-        "registry.v1.Registry/ReadFold" => ask!(
-            RegistryClient
-                .read_fold(registry::ReadFoldRequest { cluster_id: world.cluster.clone(), ..Default::default() })
-        ),
-        "registry.v1.Registry/GetTierRules" => ask!(
-            RegistryClient
-                .get_tier_rules(registry::TierRulesRequest { cluster_id: world.cluster.clone(), ..Default::default() })
-        ),
+        "registry.v1.Registry/BeginMoves" => {
+            ask!(RegistryClient.begin_moves(registry::BeginMovesRequest { cluster_id, ..Default::default() }))
+        }
+        "registry.v1.Registry/PollCopies" => {
+            ask!(RegistryClient.poll_copies(registry::PollCopiesRequest { cluster_id, ..Default::default() }))
+        }
+        "registry.v1.Registry/PollFolds" => {
+            ask!(RegistryClient.poll_folds(registry::PollFoldsRequest { cluster_id, ..Default::default() }))
+        }
+        "registry.v1.Registry/ReadFold" => {
+            ask!(RegistryClient.read_fold(registry::ReadFoldRequest { cluster_id, ..Default::default() }))
+        }
+        "registry.v1.Registry/GetTierRules" => {
+            ask!(RegistryClient.get_tier_rules(registry::TierRulesRequest { cluster_id, ..Default::default() }))
+        }
         "registry.v1.Registry/GetTicketRules" => {
-            ask!(RegistryClient.get_ticket_rules(registry::TicketRulesRequest {
-                cluster: "alpha".to_owned(),
-                ..registry::TicketRulesRequest::default()
-            }))
+            ask!(RegistryClient.get_ticket_rules(registry::TicketRulesRequest { cluster, ..Default::default() }))
         }
         "files.v1.Files/PlanChunks" => {
-            ask!(FilesClient.plan_chunks(files::PlanChunksRequest {
-                ticket: upload(),
-                upload_id,
-                chunks: Vec::new(),
-                ..Default::default()
-            }))
+            ask!(FilesClient.plan_chunks(files::PlanChunksRequest { ticket, upload_id, ..Default::default() }))
         }
         // Without a digest nothing is sealed.
-        "files.v1.Files/Seal" => ask!(FilesClient.seal(files::SealRequest {
-            ticket: upload(),
-            upload_id,
-            size: 1,
-            ..files::SealRequest::default()
-        })),
+        "files.v1.Files/Seal" => {
+            ask!(FilesClient.seal(files::SealRequest { ticket, upload_id, size: 1, ..Default::default() }))
+        }
         "files.v1.Files/BatchPlanChunks" => {
-            let items = vec![files::PlanChunksRequest {
-                ticket: upload(),
-                upload_id,
-                chunks: Vec::new(),
-                ..Default::default()
-            }];
+            let items = vec![files::PlanChunksRequest { ticket, upload_id, ..Default::default() }];
             ask_item!(FilesClient.batch_plan_chunks(files::BatchPlanChunksRequest { items }))
         }
         "files.v1.Files/BatchSeal" => {
-            let items = vec![files::SealRequest { ticket: upload(), upload_id, size: 1, ..Default::default() }];
+            let items = vec![files::SealRequest { ticket, upload_id, size: 1, ..Default::default() }];
             ask_item!(FilesClient.batch_seal(files::BatchSealRequest { items }))
         }
         "files.v1.Files/BatchGetManifest" => {
@@ -430,76 +399,64 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
             ask_item!(FilesClient.batch_get_manifest(files::BatchGetManifestRequest { items }))
         }
         "files.v1.Files/LocateChunk" => {
-            ask!(FilesClient.locate_chunk(files::LocateChunkRequest { ticket: upload(), upload_id, receipt: None }))
+            ask!(FilesClient.locate_chunk(files::LocateChunkRequest { ticket, upload_id, receipt: None }))
         }
         "files.v1.Files/GetOutcome" => {
-            ask!(FilesClient.get_outcome(files::GetOutcomeRequest { ticket: upload(), upload_id, wait_millis: 0 }))
+            ask!(FilesClient.get_outcome(files::GetOutcomeRequest { ticket, upload_id, wait_millis: 0 }))
         }
         "files.v1.Files/Abandon" => {
-            ask!(FilesClient.abandon(files::AbandonRequest { ticket: upload(), upload_id }))
+            ask!(FilesClient.abandon(files::AbandonRequest { ticket, upload_id }))
         }
         "files.v1.Files/GetManifest" => {
             ask!(FilesClient.get_manifest(manifest(world.version, &caller.read_ticket)))
         }
         "overlay.v1.Overlay/Discover" => ask!(OverlayClient.discover(overlay::DiscoverRequest {})),
-        "overlay.v1.Overlay/GetRoute" => ask!(OverlayClient.get_route(overlay::GetRouteRequest {
-            ticket: caller.read_ticket.clone().into(),
-            ..overlay::GetRouteRequest::default()
-        })),
+        "overlay.v1.Overlay/GetRoute" => {
+            ask!(OverlayClient.get_route(overlay::GetRouteRequest {
+                ticket: caller.read_ticket.clone().into(),
+                ..Default::default()
+            }))
+        }
         "overlay.v1.Overlay/FindCached" => ask!(OverlayClient.find_cached(overlay::FindCachedRequest {
             ticket: caller.read_ticket.clone().into(),
-            ..overlay::FindCachedRequest::default()
+            ..Default::default()
         })),
         "files.v1.Files/ReportCopies" => ask!(
             FilesClient
                 .report_copies(files::ReportCopiesRequest { read_grants: vec![caller.read_grant.clone().into()] })
         ),
         "nodes.v1.Nodes/Heartbeat" => ask!(NodesClient.heartbeat(nodes::HeartbeatRequest {
-            cluster_id: world.cluster.clone(),
-            node_id: world.data.node.get(),
+            cluster_id,
+            node_id,
             // The list is too long, so the leader rejects the heartbeat after the permission check.
             dropped_replicas: vec![Bytes::new(); 10_000],
-            ..nodes::HeartbeatRequest::default()
+            ..Default::default()
         })),
         "nodes.v1.Nodes/ReportInventory" => {
-            ask!(NodesClient.report_inventory(nodes::InventoryRequest {
-                cluster_id: world.cluster.clone(),
-                node_id: world.data.node.get(),
-                ..nodes::InventoryRequest::default()
-            }))
+            ask!(NodesClient.report_inventory(nodes::InventoryRequest { cluster_id, node_id, ..Default::default() }))
         }
         "nodes.v1.Nodes/LeaseCopies" => {
-            ask!(NodesClient.lease_copies(nodes::LeaseCopiesRequest {
-                cluster_id: world.cluster.clone(),
-                node_id: world.data.node.get(),
-                ..nodes::LeaseCopiesRequest::default()
-            }))
+            ask!(NodesClient.lease_copies(nodes::LeaseCopiesRequest { cluster_id, node_id, ..Default::default() }))
         }
         // These messages name the node as sender. They omit the `vote` field, so they fail after the sender's key is
         // checked.
         "raft.v1.Raft/Vote" => {
-            ask!(RaftClient.vote(raft::VoteRequest { envelope, ..raft::VoteRequest::default() }))
+            ask!(RaftClient.vote(raft::VoteRequest { envelope, ..Default::default() }))
         }
         "raft.v1.Raft/TransferLead" => {
-            ask!(
-                RaftClient
-                    .transfer_lead(raft::TransferLeadRequest { envelope, ..raft::TransferLeadRequest::default() })
-            )
+            ask!(RaftClient.transfer_lead(raft::TransferLeadRequest { envelope, ..Default::default() }))
         }
         "raft.v1.Raft/Append" => {
-            let request = raft::AppendRequest { envelope, ..raft::AppendRequest::default() };
+            let request = raft::AppendRequest { envelope, ..Default::default() };
             let mut replies = RaftClient::new(to).append(caller.request(iter([request]))).await?.into_inner();
             while replies.message().await?.is_some() {}
             Ok(())
         }
         "raft.v1.Raft/SnapshotHeld" => {
-            ask!(
-                RaftClient
-                    .snapshot_held(raft::SnapshotHeldRequest { envelope, ..raft::SnapshotHeldRequest::default() })
-            )
+            ask!(RaftClient.snapshot_held(raft::SnapshotHeldRequest { envelope, ..Default::default() }))
         }
         "raft.v1.Raft/InstallSnapshot" => {
-            let header = raft::SnapshotHeader { envelope, ..raft::SnapshotHeader::default() };
+            let header = raft::SnapshotHeader { envelope, ..Default::default() };
             let part = Some(raft::snapshot_part::Part::Header(header));
             ask!(RaftClient.install_snapshot(iter([raft::SnapshotPart { part }])))
         }
@@ -508,7 +465,7 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "raft.v1.Raft/Announce" => ask!(RaftClient.announce(raft::AnnounceRequest {
             envelope,
             member: world.member.clone(),
-            ..raft::AnnounceRequest::default()
+            ..Default::default()
         })),
         // These requests name no sender, and fail after the certificate check.
         "raft.v1.Raft/Describe" => ask!(RaftClient.describe(raft::DescribeRequest::default())),
@@ -663,8 +620,7 @@ pub(super) async fn add_user(to_names: &mut NamesClient, admin: &Caller, caller:
 async fn accounts(installation: &Installation, to_names: &mut NamesClient) -> [Caller; 4] {
     let all = &["user", "login", "list", "read", "write", "delete", "manage", "owner", "admin"];
     let mut admin = Caller::client(installation, "an administrator", all);
-    let password = std::fs::read_to_string(installation.data().join("admin.password")).unwrap();
-    log_in(to_names, &mut admin, "admin", password.trim()).await;
+    log_in(to_names, &mut admin, "admin", &installation.admin_password()).await;
     let owned = &[
         "user",
         "login",
@@ -696,17 +652,16 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
     let (supernode, node) = (installation.processes[0].control.clone(), installation.processes[1].control.clone());
     let nobody = Caller::client(installation, "nobody", &[]);
     let mut to_names = NamesClient::new(nobody.channel(&supernode, &Role::Supernode));
-    let to_node = nobody.channel(&node, &Role::Chunkserver("alpha".to_owned()));
+    let alpha = Role::Chunkserver("alpha".to_owned());
+    let to_node = nobody.channel(&node, &alpha);
     let mut to_files = FilesClient::new(to_node.clone());
     let time = to_names.hello(hello()).await.unwrap().into_inner().names_time_millis;
     let [admin, mut owner, mut other, revoked] = accounts(installation, &mut to_names).await;
     let stores = Stores::prepare(nobody.channel(&supernode, &Role::Supernode), to_node, &admin).await;
 
-    let source = installation.scratch().join("source");
-    write_generated(&source, 5000, 1);
     // The second upload to a path moves the first version to the trash.
     for path in ["/owner/file", "/owner/occupied", "/owner/occupied", "/owner/full/file"] {
-        installation.run(["upload", source.to_str().unwrap(), path]).ok();
+        installation.upload(path, 5000, 1);
     }
     let mut to_trash = TrashClient::new(nobody.channel(&supernode, &Role::Supernode));
     let all = trash::ListRequest { path: "/owner".to_owned(), ..trash::ListRequest::default() };
@@ -740,14 +695,9 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
     let identity = installation.data().join("alpha-1/identity");
     let member = Caller::with_identity("a node", &["node", "cluster", "cluster certificate", "named node"], &identity);
     let asked = raft::DescribeRequest { envelope: envelope(&found.cluster_id, 0), ..raft::DescribeRequest::default() };
-    let mut to_raft = RaftClient::new(member.channel(&node, &Role::Chunkserver("alpha".to_owned())));
+    let mut to_raft = RaftClient::new(member.channel(&node, &alpha));
     let described = to_raft.describe(asked).await.unwrap().into_inner();
-    let further = Caller::process(
-        installation,
-        "a further node",
-        &["cluster certificate"],
-        &Role::Chunkserver("alpha".to_owned()),
-    );
+    let further = Caller::process(installation, "a further node", &["cluster certificate"], &alpha);
     let known = join(&node, &further, &installation.scratch().join("a further node"), &found.cluster_id).await;
     let world = World {
         sharing: Sharing::prepare(nobody.channel(&supernode, &Role::Supernode), &admin, &owner).await,
@@ -776,15 +726,14 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
     // This check logs in, so it runs while tokens still have their normal lifetime.
     world.objects.check_paths(installation).await;
     let expired = expired_caller(installation, &world, &owner).await;
-    owner.read_ticket = renew_read_ticket(installation, &world, &owner).await;
+    owner.read_ticket = renew_read_ticket(installation, &world, &owner, &[]).await;
     let process = |name, rights, role| Caller::process(installation, name, rights, &role);
-    let chunkserver = |cluster: &str| Role::Chunkserver(cluster.to_owned());
     let callers = vec![
         process("a supernode", &["supernode"], Role::Supernode),
         process("a gateway", &["gateway"], Role::Gateway),
         member,
-        process("a non-member with a certificate of the cluster", &["cluster certificate"], chunkserver("alpha")),
-        process("a node of another cluster", &[], chunkserver("beta")),
+        process("a non-member with a certificate of the cluster", &["cluster certificate"], alpha),
+        process("a node of another cluster", &[], Role::Chunkserver("beta".to_owned())),
         Caller::with_client_certificate(installation),
         nobody,
         forger,
@@ -840,10 +789,15 @@ async fn join(node: &str, caller: &Caller, identity: &Path, cluster: &Bytes) -> 
     NodesClient::new(to()).heartbeat(heartbeat).await.unwrap().into_inner()
 }
 
-/// Restarts the supernode with the normal lifetimes, and returns a ticket of its new epoch, which a route needs.
-async fn renew_read_ticket(installation: &mut Installation, world: &World, owner: &Caller) -> Vec<u8> {
-    let name = installation.processes[0].name.clone();
-    installation.restart(&name, &[]);
+/// Restarts the supernode with `settings`, and returns a ticket of its new epoch, which a route needs.
+async fn renew_read_ticket(
+    installation: &mut Installation,
+    world: &World,
+    owner: &Caller,
+    settings: &[(&str, &str)],
+) -> Vec<u8> {
+    installation.restart("supernode-1", settings);
+    // The supernode knows the cluster's leader after the cluster's next heartbeat.
     installation.leader_of("alpha");
     let mut to_names = NamesClient::new(owner.channel(&world.supernode, &Role::Supernode));
     let file = names::ResolveRequest { path: "/owner/file".to_owned(), ..names::ResolveRequest::default() };
@@ -853,16 +807,14 @@ async fn renew_read_ticket(installation: &mut Installation, world: &World, owner
 /// Returns the owner as a caller whose token, tickets and grants have expired. Restarts the supernode with short
 /// credential lifetimes, so that they expire quickly.
 async fn expired_caller(installation: &mut Installation, world: &World, owner: &Caller) -> Caller {
-    let short = ["TOKEN", "UPLOAD_TICKET", "READ_TICKET"]
-        .map(|what| (format!("DBFS__SUPERNODE__TIMINGS__{what}_LIFETIME"), "100ms"));
-    let name = installation.processes[0].name.clone();
-    installation.restart(&name, &short.each_ref().map(|(key, value)| (key.as_str(), *value)));
-    // The supernode knows the cluster's leader after the cluster's next heartbeat.
-    installation.leader_of("alpha");
+    let short = [
+        ("DBFS__SUPERNODE__TIMINGS__TOKEN_LIFETIME", "100ms"),
+        ("DBFS__SUPERNODE__TIMINGS__UPLOAD_TICKET_LIFETIME", "100ms"),
+        ("DBFS__SUPERNODE__TIMINGS__READ_TICKET_LIFETIME", "100ms"),
+    ];
+    let read_ticket = renew_read_ticket(installation, world, owner, &short).await;
     let mut to_names = NamesClient::new(owner.channel(&world.supernode, &Role::Supernode));
-    let file = names::ResolveRequest { path: "/owner/file".to_owned(), ..names::ResolveRequest::default() };
     let token = to_names.login(login("owner", PASSWORD)).await.unwrap().into_inner().token;
-    let read = to_names.resolve(owner.request(file)).await.unwrap().into_inner();
     let upload = to_names.open_upload(owner.request(open(world.time, "/owner/new", [1; 16]))).await.unwrap();
     let expire = |sealed: &[u8]| {
         let (keys, long_ago) = (DataPlaneKeys::new(vec![world.key.clone()]), ClusterTime::default());
@@ -873,7 +825,7 @@ async fn expired_caller(installation: &mut Installation, world: &World, owner: &
         rights: &[],
         token,
         upload_ticket: upload.into_inner().ticket.to_vec(),
-        read_ticket: read.ticket.to_vec(),
+        read_ticket,
         write_grant: expire(&owner.write_grant),
         read_grant: expire(&owner.read_grant),
         ..owner.clone()

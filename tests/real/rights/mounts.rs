@@ -78,16 +78,12 @@ impl Mounts {
             }
             // A file is refused after the permission check.
             "Register" => client.register(caller.request(register(OWN, Step::Begin, "/owner/file"))).await.map(drop),
-            "Register for a lease" => {
-                let mut request = register(OWN, Step::Begin, "/owner/full");
-                request.mount.as_mut().unwrap().exclusive = true;
-                client.register(caller.request(request)).await?;
-                client.register(caller.request(register(OWN, Step::End, "/"))).await.unwrap();
-                Ok(())
-            }
-            "Register for a WebDAV lock" => {
-                let mut request = register(OWN, Step::Begin, "/owner/file");
-                request.mount.as_mut().unwrap().lock = Some(mounts::PathLock::default());
+            "Register for a lease" | "Register for a WebDAV lock" => {
+                let exclusive = method.ends_with("lease");
+                let mut request = register(OWN, Step::Begin, if exclusive { "/owner/full" } else { "/owner/file" });
+                let mount = request.mount.as_mut().unwrap();
+                mount.exclusive = exclusive;
+                mount.lock = (!exclusive).then(mounts::PathLock::default);
                 client.register(caller.request(request)).await?;
                 client.register(caller.request(register(OWN, Step::End, "/"))).await.unwrap();
                 Ok(())
