@@ -9,10 +9,6 @@ use super::{Mode, SIZES, User, random_bytes};
 
 pub(super) const DELEGATING: [Mode; 2] = [Mode::Shared, Mode::WriteBack];
 
-pub(super) fn new_user(name: &str, mode: Mode) -> User {
-    User::new(&format!("{name}-{mode:?}").to_lowercase())
-}
-
 /// Works in `directory` until the mount holds back new files there, and removes the traces.
 pub(super) fn occupy(mount: &Driver, directory: &str) {
     let path = format!("{directory}/scratch");
@@ -34,8 +30,7 @@ pub(crate) fn occupy_new(mount: &Driver, directory: &str) {
 
 #[test]
 fn open_new_file_is_visible_as_empty_and_keeps_its_writes() {
-    for mode in DELEGATING {
-        let user = new_user("deferred", mode);
+    User::in_modes(&DELEGATING, "deferred", |user, mode| {
         let holder = user.mount(mode);
         let other = user.mount(Mode::NoDelegations);
         for size in SIZES {
@@ -52,13 +47,12 @@ fn open_new_file_is_visible_as_empty_and_keeps_its_writes() {
         }
         assert!(holder.filesystem.statistics().recalls > 0);
         holder.unmount();
-    }
+    });
 }
 
 #[test]
 fn open_new_file_can_be_renamed_locked_and_removed_and_fills_its_directory() {
-    for mode in DELEGATING {
-        let user = new_user("deferred-names", mode);
+    User::in_modes(&DELEGATING, "deferred-names", |user, mode| {
         let holder = user.mount(mode);
         occupy_new(&holder, "d");
         holder.make_directory("d/full").unwrap();
@@ -75,13 +69,12 @@ fn open_new_file_can_be_renamed_locked_and_removed_and_fills_its_directory() {
         assert_eq!(user.paths(), ["d", "d/full", "d/full/f", "d/locked", "outside"]);
         user.assert_stored("outside", b"data");
         holder.unmount();
-    }
+    });
 }
 
 #[test]
 fn open_new_file_keeps_its_name_from_other_new_entries() {
-    for mode in DELEGATING {
-        let user = new_user("deferred-taken", mode);
+    User::in_modes(&DELEGATING, "deferred-taken", |user, mode| {
         user.upload("outside", b"other");
         let holder = user.mount(mode);
         occupy_new(&holder, "d");
@@ -99,13 +92,12 @@ fn open_new_file_keeps_its_name_from_other_new_entries() {
             user.assert_stored(path, b"data");
         }
         holder.unmount();
-    }
+    });
 }
 
 #[test]
 fn entries_that_leave_a_delegation_are_shared_again() {
-    for mode in DELEGATING {
-        let user = new_user("leaving", mode);
+    User::in_modes(&DELEGATING, "leaving", |user, mode| {
         for path in ["a/inner/f", "b/kept", "tmp/f"] {
             user.upload(path, b"old");
         }
@@ -120,7 +112,7 @@ fn entries_that_leave_a_delegation_are_shared_again() {
             assert_eq!(holder.read(&path).unwrap(), b"foreign");
         }
         holder.unmount();
-    }
+    });
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use dbfs_tests::until;
 use mount::{Errno, LockKind};
 
-use super::delegations::{DELEGATING, new_user, occupy, occupy_new};
+use super::delegations::{DELEGATING, occupy, occupy_new};
 use super::driver::{Driver, OpenFile, UPDATE, block_on};
 use super::{Mode, User};
 
@@ -26,18 +26,17 @@ fn keep_lock(user: &User, holder: &Driver, directory: &str) -> OpenFile {
 
 #[test]
 fn recall_releases_the_locks_that_no_program_holds() {
-    for mode in DELEGATING {
-        let user = new_user("kept-locks", mode);
+    User::in_modes(&DELEGATING, "kept-locks", |user, mode| {
         let holder = user.mount(mode);
         occupy_new(&holder, "d");
         let held = holder.create("d/held", UPDATE).unwrap();
         held.lock(LockKind::Write).unwrap();
-        let released = keep_lock(&user, &holder, "d");
+        let released = keep_lock(user, &holder, "d");
         let other = user.mount(Mode::NoDelegations);
         let others = ["d/held", "d/kept"].map(|path| other.open(path, UPDATE).unwrap());
         assert_eq!(others.each_ref().map(|file| file.lock(LockKind::Write)), [Err(Errno::AGAIN), Ok(())]);
         assert_eq!(released.lock(LockKind::Write), Err(Errno::AGAIN));
-    }
+    });
 }
 
 #[test]

@@ -6,7 +6,7 @@ use common::units::ByteCount;
 
 use super::driver::{APPEND, REPLACE, UPDATE};
 use super::merges::truncate;
-use super::{Mode, User, assert_same, random_bytes};
+use super::{Mode, User, assert_same, limit_space, random_bytes};
 use crate::settings::CHUNK;
 
 const MIB: usize = 1 << 20;
@@ -45,8 +45,7 @@ fn small_change_is_one_patch_and_a_larger_one_uploads_its_chunks() {
 #[test]
 fn file_may_exceed_memory_and_staging_space() {
     User::in_each_mode("stream", |user, mode| {
-        let limits = (ByteCount::mib(2), ByteCount::mib(4));
-        let mount = user.mount_with(mode, |it| (it.memory_bytes_max, it.staging_bytes_max) = limits);
+        let mount = user.mount_with(mode, limit_space);
         let (file, mut content) = (mount.create("f", REPLACE).unwrap(), random_bytes(18 * MIB + 7, 1));
         for (index, part) in content.chunks(MIB).enumerate() {
             file.write_at(index * MIB, part).unwrap();

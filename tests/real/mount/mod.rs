@@ -38,6 +38,7 @@ use client::names::{Entry, ListOptions};
 use client::upload::{Source, UploadOptions};
 use common::path::RemotePath;
 use common::random::Random;
+use common::units::ByteCount;
 use mount::Options;
 
 use crate::clients::connect_with_profile;
@@ -75,6 +76,12 @@ fn random_bytes(length: usize, seed: u64) -> Vec<u8> {
     bytes
 }
 
+/// With these limits, only the servers have a part of a file of 10 MiB.
+fn limit_space(options: &mut Options) {
+    options.memory_bytes_max = ByteCount::mib(2);
+    options.staging_bytes_max = ByteCount::mib(4);
+}
+
 /// A tenant, with a client that shows what the servers have. Paths are relative to the tenant's bucket.
 struct User {
     name: String,
@@ -97,12 +104,16 @@ impl User {
         Self { name, client: block_on(connect_with_profile(tenant.scratch())), tenant }
     }
 
-    /// Runs `test` once per mode, each time as a new user.
     fn in_each_mode(name: &str, test: impl Fn(&Self, Mode)) {
-        let users = MODES.map(|mode| Self::new(&format!("{name}-{mode:?}").to_lowercase()));
-        for (user, mode) in users.iter().zip(MODES) {
+        Self::in_modes(&MODES, name, test);
+    }
+
+    /// Runs `test` once per mode, each time as a new user.
+    fn in_modes(modes: &[Mode], name: &str, test: impl Fn(&Self, Mode)) {
+        let users = Vec::from_iter(modes.iter().map(|mode| Self::new(&format!("{name}-{mode:?}").to_lowercase())));
+        for (user, mode) in users.iter().zip(modes) {
             println!("{mode:?} mode");
-            test(user, mode);
+            test(user, *mode);
         }
     }
 

@@ -2,12 +2,11 @@
 //! Bytes that `write` has accepted go to the recovery directory (P15).
 
 use client::upload::{Source, UploadOptions};
-use common::units::ByteCount;
 use dbfs_tests::until;
 use mount::{AttributeChange, Errno};
 
 use super::driver::{Driver, REPLACE, UPDATE, block_on};
-use super::{Mode, SIZES, User, random_bytes};
+use super::{Mode, SIZES, User, limit_space, random_bytes};
 
 #[test]
 fn quota_shows_in_statfs_and_refuses_with_edquot() {
@@ -61,10 +60,7 @@ fn content_that_a_refused_write_cuts_short_is_rescued_and_shown_in_status() {
 #[test]
 fn unforeseen_refusal_rescues_whole_files() {
     let user = User::new("rescue");
-    let mount = user.mount_with(Mode::Shared, |it| {
-        it.memory_bytes_max = ByteCount::mib(2);
-        it.staging_bytes_max = ByteCount::mib(4);
-    });
+    let mount = user.mount_with(Mode::Shared, limit_space);
     let mut expected = Vec::new();
     let mut files = Vec::new();
     // The last file exceeds the staging space, so that only the servers have a part of it.

@@ -1,12 +1,11 @@
 //! Bytes that only the servers have reach the recovery directory, even if they cannot be read for a while (P15).
 
 use client::Client;
-use common::units::ByteCount;
 use dbfs_tests::{Installation, Shape, until};
 use mount::Errno;
 
 use super::driver::{Driver, OpenFile, REPLACE, block_on};
-use super::{Mode, SIZES, User, assert_same, random_bytes};
+use super::{Mode, SIZES, User, assert_same, limit_space, random_bytes};
 use crate::clients::connect;
 use crate::rights::calls::PASSWORD;
 use crate::settings::{Overrides, SMALL_CHUNKS};
@@ -26,11 +25,7 @@ struct ExpiredMount {
 impl ExpiredMount {
     fn new(installation: &Installation, mode: Mode, name: &str) -> Self {
         let client = block_on(connect(installation));
-        let mount = Driver::attach(&client, "/admin".parse().unwrap(), mode, |it| {
-            it.memory_bytes_max = ByteCount::mib(2);
-            it.staging_bytes_max = ByteCount::mib(4);
-        });
-        let mount = mount.unwrap();
+        let mount = Driver::attach(&client, "/admin".parse().unwrap(), mode, limit_space).unwrap();
         let content = random_bytes(10 << 20, 1);
         let file = mount.create(name, REPLACE).unwrap();
         mount.sync().unwrap();

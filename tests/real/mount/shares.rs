@@ -2,8 +2,9 @@
 
 use client::access::{GrantKind, Grantee, Rights};
 
+use super::User;
+use super::delegations::DELEGATING;
 use super::driver::{Driver, block_on};
-use super::{Mode, User};
 
 fn share(owner: &User, path: &str, holder: &User) {
     let grantee = Grantee::User(holder.name.clone());
@@ -52,10 +53,9 @@ fn share_follows_moves_and_saves_but_not_a_new_entry() {
 #[test]
 fn holders_mount_does_not_reach_the_next_directory() {
     let bob = User::new("delegated-holder");
-    for mode in [Mode::Shared, Mode::WriteBack] {
-        let ann = User::new(&format!("delegated-owner-{mode:?}").to_lowercase());
+    User::in_modes(&DELEGATING, "delegated-owner", |ann, mode| {
         ann.upload("hr/pay", b"old");
-        share(&ann, "hr", &bob);
+        share(ann, "hr", &bob);
         let mount = Driver::attach(&bob.client, ann.path(""), mode, |_| {}).unwrap();
         mount.write("hr/own", b"kept").unwrap();
         assert_eq!(mount.read("hr/pay").unwrap(), b"old");
@@ -63,5 +63,5 @@ fn holders_mount_does_not_reach_the_next_directory() {
         ann.upload("hr/pay", b"secret");
         assert!(mount.read("hr/pay").is_err() && mount.write("hr/planted", b"").and_then(|()| mount.sync()).is_err());
         assert_eq!(ann.paths(), ["hr", "hr/pay"]);
-    }
+    });
 }

@@ -33,7 +33,8 @@ END"#;
 fn callers_without_thread_ids_see_current_content() {
     let Some(installation) = start("flock") else { return };
     let wrapper = "unshare --pid --kill-child";
-    let _sidecar = Mounted::with_wrapper(&installation, "sidecar", &["--cache-ttl", "1h"], wrapper);
+    let _sidecar =
+        Mounted::with_command(&installation, installation.command(), "sidecar", &["--cache-ttl=1h"], wrapper);
     let _other = Mounted::new(&installation, "other", &[]);
     run(&installation, CONCURRENT_OPENS);
     let script = r#"

@@ -5,16 +5,13 @@ use std::ops::Range;
 use dbfs_tests::{Installation, Ran};
 
 use super::owners::{ACLS, SHAPE, UNCACHED};
-use super::{Mounted, is_isolated, run, shell};
+use super::{Mounted, run, shell, start_with};
 
 const COPIES: &str = include_str!("copies.py");
 
 /// A failure reports all the routes that break the rule.
 fn check_every_route(seeds: Range<u64>) {
-    if !is_isolated("curl") {
-        return;
-    }
-    let mut installation = Installation::start_with_gateways(SHAPE, 1, &[]);
+    let Some(mut installation) = start_with("curl", SHAPE, 1, &[]) else { return };
     std::fs::write(installation.scratch().join("acls.py"), ACLS).unwrap();
     std::fs::write(installation.scratch().join("copies.py"), COPIES).unwrap();
     installation.run(["bucket", "create", "other"]).ok();

@@ -1,8 +1,8 @@
 //! `dbfs mount --cache-size`. `folds/disk_cache.rs` tests the kinds of stored content.
 
-use dbfs_tests::{Installation, Shape, http_get, own_ports, until};
+use dbfs_tests::{Installation, http_get, own_ports, until};
 
-use super::{Mounted, is_isolated, run};
+use super::{Mounted, run, start_with_one_supernode};
 use crate::settings::{DROP_SOON, Overrides, SMALL_CHUNKS};
 
 const SHORT_TICKETS: Overrides = &[("DBFS__SUPERNODE__TIMINGS__SHARED_TICKET_LIFETIME", "3s")];
@@ -10,11 +10,9 @@ const COMPARE: &str = "diff -r data mnt/data";
 
 #[test]
 fn cache_survives_a_kill_yields_its_space_and_checks_rights() {
-    if !is_isolated("") {
+    let Some(installation) = start_with_one_supernode("", &[SMALL_CHUNKS, DROP_SOON, SHORT_TICKETS].concat()) else {
         return;
-    }
-    let installation =
-        Installation::with_one_supernode(Shape::ONE_CLUSTER, &[SMALL_CHUNKS, DROP_SOON, SHORT_TICKETS].concat());
+    };
     run(
         &installation,
         "mkdir data state

@@ -1,13 +1,11 @@
 //! Servers and mounts are killed while programs run.
 
-use std::io::{BufRead, BufReader};
-use std::process::Stdio;
 use std::time::Duration;
 
 use common::time::Clock;
 use dbfs_tests::{Installation, Role, signal, until};
 
-use super::{Mounted, run, shell, start};
+use super::{Mounted, run, shell, start, start_writer};
 
 /// Leaves four files open with unfinished writes, one of which is long enough to be sent before it is closed.
 const UNFINISHED_WRITES: &str = r#"
@@ -32,10 +30,7 @@ fn mount_survives_an_outage_and_its_death_publishes_nothing_partial() {
         run(&installation, "echo old >replaced; cp replaced streamed; dbfs upload replaced streamed /admin/");
         let mount =
             Mounted::new(&installation, "mnt", &[flags, &["--memory", "64MiB", "--flush-interval", "0"]].concat());
-        let mut writer = shell(&installation, "exec python3 -c \"$CODE\"");
-        writer.env("CODE", UNFINISHED_WRITES).stdin(Stdio::piped()).stderr(Stdio::inherit());
-        let mut writer = writer.spawn().unwrap();
-        assert_eq!(BufReader::new(writer.stdout.take().unwrap()).lines().next().unwrap().unwrap(), "written");
+        let mut writer = start_writer(&installation, UNFINISHED_WRITES);
         drop(mount);
         writer.wait().unwrap();
         assert_eq!(run(&installation, "dbfs cat /admin/{synced,replaced,streamed}"), "durableold\nold\n");

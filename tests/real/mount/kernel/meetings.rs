@@ -3,7 +3,7 @@
 
 use dbfs_tests::{Installation, Shape};
 
-use super::{Mounted, is_isolated, run};
+use super::{Mounted, run, start_with};
 
 const MEETINGS: &str = include_str!("meetings.py");
 const WORKERS: &str = include_str!("workers.py");
@@ -20,12 +20,9 @@ fn run_workers(installation: &Installation, mounts: &[Mounted; 3], jobs: u32, pa
 
 #[test]
 fn programs_on_several_mounts_agree_on_names_locks_and_logs() {
-    if !is_isolated("") {
-        return;
-    }
     let short_times =
         [("DBFS__SUPERNODE__TIMINGS__MOUNT_LEASE", "6s"), ("DBFS__SUPERNODE__TIMINGS__DELEGATION_TRUST", "1s")];
-    let installation = Installation::start_with(Shape::ONE_CLUSTER, &short_times);
+    let Some(installation) = start_with("", Shape::ONE_CLUSTER, 0, &short_times) else { return };
     let mounts = ["a", "b", "c"].map(|name| Mounted::new(&installation, name, &[]));
     run_python(&installation, MEETINGS, "");
     run_workers(&installation, &mounts, 12, 7);
@@ -34,10 +31,7 @@ fn programs_on_several_mounts_agree_on_names_locks_and_logs() {
 #[test]
 #[ignore = "soak"]
 fn workers_claim_and_record_1000_jobs_while_a_mount_is_paused() {
-    if !is_isolated("") {
-        return;
-    }
-    let installation = Installation::start(Shape::ONE_CLUSTER);
+    let Some(installation) = start_with("", Shape::ONE_CLUSTER, 0, &[]) else { return };
     let mounts = ["a", "b", "c"].map(|name| Mounted::new(&installation, name, &[]));
     run_workers(&installation, &mounts, 1000, 40);
 }

@@ -24,9 +24,10 @@ mod saves;
 mod snapshots;
 mod times;
 
+use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use dbfs_tests::{Foreground, Installation, Ran, Shape, enter_namespaces, skip, started_by, until};
 
@@ -53,7 +54,15 @@ pub(crate) fn is_isolated(programs: &str) -> bool {
 
 /// Starts an installation if the calling test [`is_isolated`].
 pub(crate) fn start(programs: &str) -> Option<Installation> {
-    is_isolated(programs).then(|| Installation::start_with(Shape::ONE_CLUSTER, SMALL_CHUNKS))
+    start_with(programs, Shape::ONE_CLUSTER, 0, SMALL_CHUNKS)
+}
+
+fn start_with(programs: &str, shape: Shape, gateways: u32, settings: &[(&str, &str)]) -> Option<Installation> {
+    is_isolated(programs).then(|| Installation::start_with_gateways(shape, gateways, settings))
+}
+
+fn start_with_one_supernode(programs: &str, settings: &[(&str, &str)]) -> Option<Installation> {
+    is_isolated(programs).then(|| Installation::with_one_supernode(Shape::ONE_CLUSTER, settings))
 }
 
 /// Ends a script that hangs. Beside the other tests of the soak, the longest ones take over 15 minutes.
@@ -74,6 +83,14 @@ pub(crate) fn shell(installation: &Installation, script: &str) -> Command {
 #[track_caller]
 pub(crate) fn run(installation: &Installation, script: &str) -> String {
     Ran::of(&mut shell(installation, script)).ok().out
+}
+
+/// Starts the Python `program`, and waits until it prints `written`. The program then waits for the end of its input.
+fn start_writer(installation: &Installation, program: &str) -> Child {
+    let mut python = shell(installation, "exec python3 -c \"$CODE\"");
+    let mut writer = python.env("CODE", program).stdin(Stdio::piped()).stderr(Stdio::inherit()).spawn().unwrap();
+    assert_eq!(BufReader::new(writer.stdout.take().unwrap()).lines().next().unwrap().unwrap(), "written");
+    writer
 }
 
 /// A directory below the scratch directory. Dropping it aborts a mount that is still there, which frees every process
@@ -106,15 +123,10 @@ pub(crate) struct Mounted {
 
 impl Mounted {
     pub(crate) fn new(installation: &Installation, name: &str, flags: &[&str]) -> Self {
-        Self::with_wrapper(installation, name, flags, "")
+        Self::with_command(installation, installation.command(), name, flags, "")
     }
 
-    /// `wrapper` is a command that runs its arguments.
-    fn with_wrapper(installation: &Installation, name: &str, flags: &[&str], wrapper: &str) -> Self {
-        Self::with_command(installation, installation.command(), name, flags, wrapper)
-    }
-
-    /// `mount` is a `dbfs` command without arguments.
+    /// `mount` is a `dbfs` command without arguments, and `wrapper` is a command that runs its arguments.
     fn with_command(
         installation: &Installation,
         mut mount: Command,

@@ -2,7 +2,7 @@
 
 use dbfs_tests::{Installation, Shape};
 
-use super::{Mounted, is_isolated, run};
+use super::{Mounted, run, start_with};
 use crate::gateway::web::Web;
 use crate::interfaces::s3::S3;
 
@@ -23,10 +23,7 @@ pub(super) fn run_script(installation: &Installation, script: &str) -> String {
 }
 
 fn compare_with_local_disk(seeds: u64, steps: u32) {
-    if !is_isolated("") {
-        return;
-    }
-    let installation = Installation::start(SHAPE);
+    let Some(installation) = start_with("", SHAPE, 0, &[]) else { return };
     std::fs::write(installation.scratch().join("acls.py"), ACLS).unwrap();
     let _mounts = [
         Mounted::new(&installation, "shared", &["--allow-other"]),
@@ -54,10 +51,7 @@ fn random_calls_of_several_users_end_as_on_a_local_disk_for_many_seeds() {
 
 #[test]
 fn every_interface_passes_on_and_keeps_owners_and_acls() {
-    if !is_isolated("setfacl") {
-        return;
-    }
-    let mut installation = Installation::start_with_gateways(SHAPE, 1, &[]);
+    let Some(mut installation) = start_with("setfacl", SHAPE, 1, &[]) else { return };
     let mounts = [
         Mounted::new(&installation, "m", &UNCACHED),
         Mounted::new(&installation, "volume", &["--uid", "999", "--gid", "999", "--allow-other", "--umask", "0"]),

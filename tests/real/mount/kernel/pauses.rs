@@ -1,11 +1,8 @@
 //! A mount or the servers stand still while a program writes (P15).
 
-use std::io::{BufRead, BufReader};
-use std::process::Stdio;
+use dbfs_tests::{signal, until};
 
-use dbfs_tests::{Installation, Role, Shape, signal, until};
-
-use super::{Mounted, is_isolated, run, shell};
+use super::{Mounted, run, start_with_one_supernode, start_writer};
 use crate::settings::{DROP_SOON, Overrides, SMALL_CHUNKS};
 
 const EXPIRE_SOON: Overrides = &[
@@ -31,18 +28,14 @@ for file in files:
 
 #[test]
 fn streamed_files_survive_a_pause_in_which_uploads_expire() {
-    if !is_isolated("") {
+    let Some(installation) = start_with_one_supernode("", &[SMALL_CHUNKS, DROP_SOON, EXPIRE_SOON].concat()) else {
         return;
-    }
-    let installation =
-        Installation::with_one_supernode(Shape::ONE_CLUSTER, &[SMALL_CHUNKS, DROP_SOON, EXPIRE_SOON].concat());
+    };
     let mounts = [
         Mounted::new(&installation, "small", &["--memory", "4MiB", "--staging-size", "4MiB", "--flush-interval", "0"]),
         Mounted::new(&installation, "mnt", &["--memory", "64MiB", "--flush-interval", "0"]),
     ];
-    let mut writer = shell(&installation, "exec python3 -c \"$CODE\"");
-    let mut writer = writer.env("CODE", PAUSED_WRITES).stdin(Stdio::piped()).stderr(Stdio::inherit()).spawn().unwrap();
-    assert_eq!(BufReader::new(writer.stdout.take().unwrap()).lines().next().unwrap().unwrap(), "written");
+    let mut writer = start_writer(&installation, PAUSED_WRITES);
     mounts.iter().for_each(|mount| signal(mount.process.0.id(), "STOP"));
     until("the uploads to expire", || installation.metric_sum("dbfs_uploads_abandoned_total") >= 2.0);
     mounts.iter().for_each(|mount| signal(mount.process.0.id(), "CONT"));
@@ -75,12 +68,9 @@ print(results)
 
 #[test]
 fn handled_signals_do_not_fail_a_close_during_an_outage() {
-    if !is_isolated("") {
-        return;
-    }
-    let installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, &[]);
+    let Some(installation) = start_with_one_supernode("", &[]) else { return };
     let mount = Mounted::new(&installation, "mnt", &[]);
-    let supernode = installation.processes.iter().find(|process| process.role == Role::Supernode).unwrap().pid.unwrap();
+    let supernode = installation.find("supernode-1").pid.unwrap();
     assert_eq!(run(&installation, &format!("python3 - {supernode} <<'END'{SIGNALED_CALLS}END")), "[0, 0, 0]\n");
     assert_eq!(run(&installation, "dbfs cat /admin/{0,1,2}"), "xxx");
     mount.unmount(&installation);

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use dbfs_tests::{Foreground, Installation, Shape, until};
 
 use super::appenders::{Appenders, LOG};
-use super::{Mounted, is_isolated, run, shell};
+use super::{Mounted, run, shell, start_with};
 use crate::mount::assert_same;
 use crate::old_reader::OldReader;
 
@@ -38,11 +38,8 @@ impl Victim {
 
 /// Each round kills a server and a mount.
 fn append_under_faults(patches: Patches, rounds: usize) {
-    if !is_isolated("") {
-        return;
-    }
     let setting = (patches == Patches::Off).then_some(("DBFS__SUPERNODE__LIMITS__PATCH_TOTAL_BYTES_MAX", "0"));
-    let mut installation = Installation::start_with(Shape::ONE_CLUSTER, setting.as_slice());
+    let Some(mut installation) = start_with("", Shape::ONE_CLUSTER, 0, setting.as_slice()) else { return };
     let old_reader = OldReader::new(&installation);
     let mut mounts = MOUNTS.map(|name| Some(Mounted::new(&installation, name, FLAGS)));
     let follower = Mounted::new(&installation, "follower", &[]);

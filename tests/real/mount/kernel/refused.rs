@@ -3,9 +3,9 @@
 use std::io::Write;
 use std::process::Stdio;
 
-use dbfs_tests::{Installation, Ran, Shape, signal, until};
+use dbfs_tests::{Ran, signal, until};
 
-use super::{Mounted, is_isolated, run, shell, start};
+use super::{Mounted, run, shell, start, start_with_one_supernode};
 use crate::settings::Overrides;
 
 const SHORT_LEASE: Overrides = &[("DBFS__SUPERNODE__TIMINGS__MOUNT_LEASE", "3s")];
@@ -33,10 +33,7 @@ setsid --wait bash -ec 'echo unrelated > a/other' 8>&- 9>&-
 
 #[test]
 fn paused_lock_holder_changes_no_file_but_other_sessions_continue() {
-    if !is_isolated("flock setsid") {
-        return;
-    }
-    let installation = Installation::with_one_supernode(Shape::ONE_CLUSTER, SHORT_LEASE);
+    let Some(installation) = start_with_one_supernode("flock setsid", SHORT_LEASE) else { return };
     let mounts = ["a", "b"].map(|name| Mounted::new(&installation, name, &["--no-delegations"]));
     run(&installation, "echo '1 by a' > a/ledger");
     let mut holder = shell(&installation, PAUSED_HOLDER).stdin(Stdio::piped()).spawn().unwrap();

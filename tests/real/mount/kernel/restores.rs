@@ -4,7 +4,7 @@ use dbfs_tests::Installation;
 use serde_json::{Value, json};
 
 use super::owners::{SHAPE, UNCACHED, run_script};
-use super::{Mounted, is_isolated};
+use super::{Mounted, start_with};
 
 use crate::gateway::web::{Reply, Web};
 use crate::interfaces::s3::S3;
@@ -33,10 +33,7 @@ fn post(web: &Web, route: &str, body: &Value) -> Reply {
 
 #[test]
 fn copies_keep_existing_directories_and_close_new_ones() {
-    if !is_isolated("setfacl") {
-        return;
-    }
-    let installation = Installation::start_with_gateways(SHAPE, 1, &[]);
+    let Some(installation) = start_with("setfacl", SHAPE, 1, &[]) else { return };
     let _mount = Mounted::new(&installation, "m", &UNCACHED);
     let key = installation.run(["--json", "key", "create"]).ok().json();
     let web = Web::new(&installation.gateway_url(0)).with_key(&key);
@@ -65,10 +62,7 @@ fn copies_keep_existing_directories_and_close_new_ones() {
 
 #[test]
 fn restores_bring_back_parents_files_and_links() {
-    if !is_isolated("setfacl") {
-        return;
-    }
-    let mut installation = Installation::start_with_gateways(SHAPE, 1, &[]);
+    let Some(mut installation) = start_with("setfacl", SHAPE, 1, &[]) else { return };
     let mounts =
         [Mounted::new(&installation, "m", &UNCACHED), Mounted::new(&installation, "queued", &["--write-back"])];
     let before = script(&installation, "home m/home; dbfs snapshot create admin good >&2; state m/home");

@@ -5,7 +5,7 @@ use dbfs_tests::{Installation, Role, Shape};
 
 use super::appenders::{Appenders, LOG};
 use super::owners::{SHAPE, UNCACHED, run_script};
-use super::{Mounted, is_isolated, run};
+use super::{Mounted, is_isolated, run, start_with};
 use crate::gateway::web::Web;
 use crate::interfaces::s3::S3;
 use crate::mount::assert_same;
@@ -117,10 +117,7 @@ fn check_writes_of_old_mount(installation: &Installation) {
 #[test]
 #[ignore = "soak"]
 fn mount_of_the_previous_release_does_not_widen_access() {
-    if !is_isolated("setfacl") {
-        return;
-    }
-    let installation = Installation::start(SHAPE);
+    let Some(installation) = start_with("setfacl", SHAPE, 0, &[]) else { return };
     let old_client = installation.caller().with_program(&previous_release());
     let _old = Mounted::with_command(&installation, old_client.command(), "old", &UNCACHED, "");
     let _new = Mounted::new(&installation, "new", &UNCACHED);

@@ -1,8 +1,8 @@
 //! What the saves of real programs keep: share links, and earlier versions.
 
-use dbfs_tests::{Installation, Shape, until};
+use dbfs_tests::{Shape, until};
 
-use super::{Mounted, is_isolated, run, start};
+use super::{Mounted, run, start, start_with};
 use crate::settings::SMALL_CHUNKS;
 
 const WORK: &str = r#"
@@ -31,10 +31,7 @@ const WORK: &str = r#"
 
 #[test]
 fn share_link_survives_the_saves_of_programs() {
-    if !is_isolated("vim curl") {
-        return;
-    }
-    let installation = Installation::start_with_gateways(Shape::ONE_CLUSTER, 1, SMALL_CHUNKS);
+    let Some(installation) = start_with("vim curl", Shape::ONE_CLUSTER, 1, SMALL_CHUNKS) else { return };
     until("the gateway to register", || installation.try_run(["share", "/admin"]));
     for (name, flags) in [("shared", &[][..]), ("exclusive", &["--exclusive"]), ("delayed", &["--write-back"])] {
         let mount = Mounted::new(&installation, "mnt", flags);

@@ -1,8 +1,8 @@
 //! A bucket that was damaged through a mount is read from a snapshot, and restored.
 
-use dbfs_tests::{Installation, Shape};
+use dbfs_tests::Shape;
 
-use super::{MountPoint, Mounted, is_isolated, run};
+use super::{MountPoint, Mounted, run, start_with};
 use crate::interfaces::s3::{S3, elements};
 use crate::settings::SMALL_CHUNKS;
 
@@ -16,10 +16,7 @@ const SAME: &str = r#"
 
 #[test]
 fn damaged_bucket_is_read_from_a_snapshot_and_restored() {
-    if !is_isolated("flock") {
-        return;
-    }
-    let installation = Installation::start_with_gateways(Shape::ONE_CLUSTER, 1, SMALL_CHUNKS);
+    let Some(installation) = start_with("flock", Shape::ONE_CLUSTER, 1, SMALL_CHUNKS) else { return };
     let run = |script: &str| run(&installation, &format!("{SAME}{script}"));
     let (live, old) =
         (Mounted::new(&installation, "live", &["--cache-ttl", "1h"]), MountPoint::new(&installation, "old"));
