@@ -1,21 +1,17 @@
 //! Tests salvage of copied files, multipart uploads, aliases, earlier versions and snapshots.
 
-use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use client::upload::{Source, UploadOptions};
-use dbfs_tests::{Installation, Shape, write_generated};
+use dbfs_tests::write_generated;
 use proto::mounts::v1 as mounts;
 use proto::objects::{Purpose, path_of_key, v1 as objects};
 
 use super::stopped::{Files, StoppedInstallation, files_in};
-use crate::clients::connect;
+use super::store::Store;
 use crate::history_fixture::{self, BUCKET, IDS_FILE};
-use crate::settings::SMALL_SEGMENTS;
-use crate::sharing::actor::Actor;
+use crate::mount::driver::block_on;
 use crate::snapshots::leave_to_snapshots;
-
-const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 2 };
 
 pub(super) fn current_files() -> Files {
     history_fixture::current().into_iter().map(|(path, digest)| (path[1..].to_owned(), digest)).collect()
@@ -23,13 +19,10 @@ pub(super) fn current_files() -> Files {
 
 #[test]
 fn shared_content_and_earlier_versions_are_salvaged() {
-    let mut source = Installation::start_with(SHAPE, SMALL_SEGMENTS);
-    history_fixture::write(&source);
-    history_fixture::check(&source);
-    source.run(["down", "--data", source.data().to_str().unwrap()]).ok();
-    source.kill_all();
-    let copy = StoppedInstallation::copy_of(&source.data());
-    drop(source);
+    let source = Store::start();
+    history_fixture::write(&source.installation);
+    history_fixture::check(&source.installation);
+    let copy = source.stop_cleanly();
     let earlier = history_fixture::earlier(&std::fs::read_to_string(copy.path("data").join(IDS_FILE)).unwrap());
 
     let ran = copy.run("salvage data --to out").ok();
@@ -44,7 +37,7 @@ fn shared_content_and_earlier_versions_are_salvaged() {
     }
     assert_eq!(files_in(&copy.path("out")), expected);
 
-    check_migration(&copy.path("data"));
+    check_migration(&copy);
     check_damaged_table(&copy);
 
     // Only the files that contain the damaged part are lost.
@@ -59,37 +52,34 @@ fn shared_content_and_earlier_versions_are_salvaged() {
 }
 
 /// A second salvage recognizes the files and earlier versions that the first salvage copied.
-fn check_migration(data: &Path) {
-    let target = Installation::start_with(SHAPE, SMALL_SEGMENTS);
+fn check_migration(source: &StoppedInstallation) {
+    let target = Store::start();
     for _ in 0..2 {
-        target.run(["salvage", data.to_str().unwrap(), "--to", "/"]).ok();
+        target.salvage(0, source, "");
     }
-    let (bucket, download) = (format!("/{BUCKET}"), target.scratch().join("download"));
-    target.run(["download", "-r", &bucket, &format!("{}/", download.display())]).ok();
+    let (bucket, download) = (format!("/{BUCKET}"), target.installation.scratch().join("download"));
+    target.installation.run(["download", "-r", &bucket, &format!("{}/", download.display())]).ok();
     assert_eq!(files_in(&download), current_files());
-    assert_eq!(target.run(["trash", "list", &bucket, "--json"]).ok().out, "");
-    assert_eq!(Actor::admin(&target).rows(&format!("versions list {bucket}/report")).len(), 2);
+    assert_eq!(target.installation.run(["trash", "list", &bucket, "--json"]).ok().out, "");
+    assert_eq!(target.admin.rows(&format!("versions list {bucket}/report")).len(), 2);
 }
 
 /// Writes a directory marker, a key that collides with it, an alias in the trash, and a file with S3 attributes.
-fn write_objects(source: &Installation) {
-    source.run(["bucket", "create", "keys", "--trash", "3d", "--trash-strict", "on", "--links", "off"]).ok();
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let client = connect(source).await;
-        for key in ["d/", "d", "x//y", "x//y", "plain"] {
-            let attributes = Some(objects::Attributes {
-                digests: Some(objects::Digests { md5: vec![7; 16].into(), checksum: None }),
-                headers: vec![objects::Pair::new("cache-control", "no-cache")],
-                tags: vec![objects::Pair::new("key", key)],
-                ..Default::default()
-            });
-            let purpose = Purpose::Object(objects::ObjectWrite { key: key.into(), attributes, ..Default::default() });
-            let metadata = [("mtime".into(), "1000.5".into())].into();
-            let options = UploadOptions { metadata, purpose: Some(Box::new(purpose)), ..Default::default() };
-            let content = Source::bytes(if key == "d/" { Vec::new() } else { key.into() });
-            client.upload(content, &path_of_key("keys", key).unwrap(), options).await.unwrap();
-        }
-    });
+fn write_objects(source: &Store) {
+    source.admin.ok("bucket create keys --trash 3d --trash-strict on --links off");
+    for key in ["d/", "d", "x//y", "x//y", "plain"] {
+        let attributes = Some(objects::Attributes {
+            digests: Some(objects::Digests { md5: vec![7; 16].into(), checksum: None }),
+            headers: vec![objects::Pair::new("cache-control", "no-cache")],
+            tags: vec![objects::Pair::new("key", key)],
+            ..Default::default()
+        });
+        let purpose = Purpose::Object(objects::ObjectWrite { key: key.into(), attributes, ..Default::default() });
+        let metadata = [("mtime".into(), "1000.5".into())].into();
+        let options = UploadOptions { metadata, purpose: Some(Box::new(purpose)), ..Default::default() };
+        let content = Source::bytes(if key == "d/" { Vec::new() } else { key.into() });
+        block_on(source.client.upload(content, &path_of_key("keys", key).unwrap(), options)).unwrap();
+    }
 }
 
 fn lookup_request(path: &str) -> mounts::LookupRequest {
@@ -97,78 +87,71 @@ fn lookup_request(path: &str) -> mounts::LookupRequest {
 }
 
 /// Writes the empty file `/keys/refused`, and marks it as incomplete.
-fn write_fragment(source: &Installation) {
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let client = connect(source).await;
-        let path = path_of_key("keys", "refused").unwrap();
-        let receipt = client.upload(Source::bytes(Vec::<u8>::new()), &path, UploadOptions::default()).await.unwrap();
-        let number = |reply: mounts::LookupReply| reply.node.unwrap().inode.unwrap().number;
-        let directory = number(client.mounts().lookup(lookup_request("/keys")).await.unwrap());
-        let mark = mounts::SetAttributes {
-            place: Some(mounts::Place { directory, name: "refused".into() }),
-            number: number(client.mounts().lookup(lookup_request("/keys/refused")).await.unwrap()),
-            incomplete_digest: receipt.digest.bytes().to_vec().into(),
-            ..Default::default()
-        };
-        let change = mounts::Change { action: Some(mounts::change::Action::SetAttributes(mark)), ..Default::default() };
-        let request = mounts::ChangeFilesRequest { changes: vec![change], ..Default::default() };
-        client.mounts().change(client.upload_key().await.unwrap(), request).await.unwrap().remove(0).unwrap();
-    });
+fn write_fragment(source: &Store) {
+    let path = path_of_key("keys", "refused").unwrap();
+    let receipt =
+        block_on(source.client.upload(Source::bytes(Vec::<u8>::new()), &path, UploadOptions::default())).unwrap();
+    let number = |reply: mounts::LookupReply| reply.node.unwrap().inode.unwrap().number;
+    let directory = number(block_on(source.client.mounts().lookup(lookup_request("/keys"))).unwrap());
+    let mark = mounts::SetAttributes {
+        place: Some(mounts::Place { directory, name: "refused".into() }),
+        number: number(block_on(source.client.mounts().lookup(lookup_request("/keys/refused"))).unwrap()),
+        incomplete_digest: receipt.digest.bytes().to_vec().into(),
+        ..Default::default()
+    };
+    let change = mounts::Change { action: Some(mounts::change::Action::SetAttributes(mark)), ..Default::default() };
+    let request = mounts::ChangeFilesRequest { changes: vec![change], ..Default::default() };
+    let key = block_on(source.client.upload_key()).unwrap();
+    block_on(source.client.mounts().change(key, request)).unwrap().remove(0).unwrap();
 }
 
 /// The settings of the bucket `keys`, the paths in its trash, and the keys of both buckets with their attributes.
-fn describe_objects(installation: &Installation) -> Vec<String> {
-    let trash = installation.run(["trash", "list", "/keys", "--json"]).ok().rows();
-    let mut lines: Vec<String> = trash.iter().map(|item| item["path"].to_string()).collect();
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let client = connect(installation).await;
-        let bucket = client.buckets().find("keys").await.unwrap().unwrap();
-        lines.push(format!("{:?}", (bucket.trash, bucket.trash_strict, bucket.links)));
-        for bucket in ["keys", BUCKET].map(str::to_owned) {
-            let request = objects::ListObjectsRequest { bucket: bucket.clone(), limit: 100, ..Default::default() };
-            for objects::Object { key, .. } in client.objects().list(request).await.unwrap().objects {
-                let request = objects::GetObjectRequest { bucket: bucket.clone(), key, ..Default::default() };
-                let object = client.objects().get(request).await.unwrap().object.unwrap();
-                let objects::Attributes { digests, headers, tags, parts, .. } = object.attributes.unwrap_or_default();
-                lines.push(format!("{:?}", (object.key, digests, headers, tags, parts)));
-            }
+fn describe_objects(store: &Store) -> Vec<String> {
+    let mut lines = store.admin.column("path", "trash list /keys");
+    let bucket = block_on(store.client.buckets().find("keys")).unwrap().unwrap();
+    lines.push(format!("{:?}", (bucket.trash, bucket.trash_strict, bucket.links)));
+    for bucket in ["keys", BUCKET].map(str::to_owned) {
+        let request = objects::ListObjectsRequest { bucket: bucket.clone(), limit: 100, ..Default::default() };
+        for objects::Object { key, .. } in block_on(store.client.objects().list(request)).unwrap().objects {
+            let request = objects::GetObjectRequest { bucket: bucket.clone(), key, ..Default::default() };
+            let object = block_on(store.client.objects().get(request)).unwrap().object.unwrap();
+            let objects::Attributes { digests, headers, tags, parts, .. } = object.attributes.unwrap_or_default();
+            lines.push(format!("{:?}", (object.key, digests, headers, tags, parts)));
         }
-    });
+    }
     lines
 }
 
 #[test]
 fn keys_attributes_and_bucket_rules_are_salvaged() {
-    let mut source = Installation::start_with(SHAPE, SMALL_SEGMENTS);
-    history_fixture::write(&source);
+    let source = Store::start();
+    history_fixture::write(&source.installation);
     write_objects(&source);
     write_fragment(&source);
     let expected = describe_objects(&source);
-    source.kill_all();
-    let copy = StoppedInstallation::copy_of(&source.data());
-    drop(source);
+    let copy = source.stop();
 
     copy.run("salvage data --to out").ok();
     assert_eq!(std::fs::read_dir(copy.path("out/keys/d")).unwrap().count(), 0);
     let modified = copy.path("out/keys/plain").metadata().unwrap().modified().unwrap();
     assert_eq!(modified, UNIX_EPOCH + Duration::from_millis(1_000_500));
 
-    let target = Installation::start_with(SHAPE, SMALL_SEGMENTS);
+    let target = Store::start();
     for _ in 0..2 {
-        let ran = target.run(["salvage", copy.path("data").to_str().unwrap(), "--to", "/"]).ok();
+        let ran = target.salvage(0, &copy, "");
         assert!(!ran.err.contains("bucket keys"), "{}", ran.err);
         assert_eq!(describe_objects(&target), expected);
     }
-    let moved = target.run(["mv", "--replace", "/keys/refused", "/keys/plain"]);
+    let moved = target.installation.run(["mv", "--replace", "/keys/refused", "/keys/plain"]);
     assert!(moved.err.contains("E_INCOMPLETE"), "{}", moved.err);
 }
 
 #[test]
 fn files_that_only_snapshots_have_are_salvaged_once() {
-    let mut source = Installation::start_with(SHAPE, SMALL_SEGMENTS);
-    let admin = Actor::admin(&source);
+    let source = Store::start();
+    let admin = &source.admin;
     let write = |path: &str, seed| {
-        let digest = write_generated(&source.scratch().join("source"), 20_000, seed);
+        let digest = write_generated(&source.installation.scratch().join("source"), 20_000, seed);
         admin.ok(&format!("upload source /admin/{path}"));
         digest
     };
@@ -184,21 +167,19 @@ fn files_that_only_snapshots_have_are_salvaged_once() {
     expected.insert("admin/dir/changed".to_owned(), write("dir/changed", 6));
     admin.ok("mv /admin/dir/moved /admin/dir/renamed");
     admin.ok("delete -r --yes /admin/trashed");
-    leave_to_snapshots(&source, "/admin/purged", 20_000);
+    leave_to_snapshots(&source.installation, "/admin/purged", 20_000);
     let in_trash = admin.column("path", "trash list /admin");
-    source.kill_all();
-    let copy = StoppedInstallation::copy_of(&source.data());
-    drop(source);
+    let copy = source.stop();
     assert_eq!(copy.salvage(0).0, expected);
 
-    let target = Installation::start_with(SHAPE, SMALL_SEGMENTS);
+    let target = Store::start();
     for _ in 0..2 {
-        let ran = target.run(["salvage", copy.path("data").to_str().unwrap(), "--to", "/"]).ok();
+        let ran = target.salvage(0, &copy, "");
         assert!(ran.err.contains("only snapshots have go to /admin/.dbfs-snapshots"), "{}", ran.err);
     }
-    assert_eq!(Actor::admin(&target).column("path", "trash list /admin"), in_trash);
-    let download = target.scratch().join("download");
-    target.run(["download", "-r", "/admin", &format!("{}/", download.display())]).ok();
+    assert_eq!(target.admin.column("path", "trash list /admin"), in_trash);
+    let download = target.installation.scratch().join("download");
+    target.installation.run(["download", "-r", "/admin", &format!("{}/", download.display())]).ok();
     let moved = expected.into_iter().map(|(path, digest)| (path.replace('@', "/.dbfs-snapshots/"), digest));
     assert_eq!(files_in(&download), Files::from_iter(moved));
 }

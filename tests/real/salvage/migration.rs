@@ -1,14 +1,13 @@
 //! Tests salvage into a running installation.
 
-use dbfs_tests::{Installation, Ran, Shape, until};
+use dbfs_tests::{Installation, Ran, until};
 use serde_json::{Value, json};
 
 use super::stopped::{Files, StoppedInstallation, expected_file, files_in, pre_release_files};
+use super::store::SHAPE;
 use crate::sharing::actor::Actor;
 use crate::tier::fixture::MOVED;
 use crate::upgrade::PASSWORD;
-
-const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 2 };
 
 fn salvage(target: &Installation, source: &StoppedInstallation, options: &[&str]) -> Ran {
     target.run([&["salvage", source.path("data").to_str().unwrap(), "--to", "local:/"], options].concat())

@@ -6,6 +6,7 @@ mod history;
 mod locks;
 mod migration;
 mod stopped;
+mod store;
 mod unreadable;
 mod versions;
 
@@ -43,12 +44,10 @@ fn every_released_format_is_salvaged() {
         if stopped.path("data").join(team_fixture::MARKER_FILE).exists() {
             expected.extend(team_fixture::current());
         }
-        let updated = std::fs::read_to_string(stopped.path("data").join(UPDATED_DIGEST_FILE));
-        expected.extend(updated.map(|digest| (UPDATED[1..].to_owned(), digest)));
-        let held = std::fs::read_to_string(stopped.path("data").join(HELD_DIGEST_FILE));
-        expected.extend(held.map(|digest| (HELD[1..].to_owned(), digest)));
-        let coded = std::fs::read_to_string(stopped.path("data").join(CODED_DIGEST_FILE));
-        expected.extend(coded.map(|digest| (CODED[1..].to_owned(), digest)));
+        for (path, file) in [(UPDATED, UPDATED_DIGEST_FILE), (HELD, HELD_DIGEST_FILE), (CODED, CODED_DIGEST_FILE)] {
+            let recorded = std::fs::read_to_string(stopped.path("data").join(file));
+            expected.extend(recorded.map(|digest| (path[1..].to_owned(), digest)));
+        }
         // The fixture's S3 server no longer exists, so its moved file is reported as not salvaged.
         let has_tier = stopped.path("data").join(OBJECTS).exists();
         if has_tier {

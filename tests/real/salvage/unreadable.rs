@@ -2,19 +2,14 @@
 
 use std::os::unix::fs::MetadataExt;
 
-use dbfs_tests::{Installation, Shape};
-
 use super::stopped::StoppedInstallation;
-use crate::settings::SMALL_SEGMENTS;
-use crate::sharing::actor::Actor;
-
-const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 2 };
+use super::store::Store;
 
 fn write_source() -> StoppedInstallation {
-    let mut source = Installation::start_with(SHAPE, SMALL_SEGMENTS);
-    let admin = Actor::admin(&source);
-    admin.add_user(&source, "ann");
-    std::fs::write(source.scratch().join("file"), "content").unwrap();
+    let source = Store::start();
+    let admin = &source.admin;
+    admin.add_user(&source.installation, "ann");
+    std::fs::write(source.installation.scratch().join("file"), "content").unwrap();
     for line in [
         "group create staff",
         "bucket create docs",
@@ -26,9 +21,7 @@ fn write_source() -> StoppedInstallation {
     ] {
         admin.ok(line);
     }
-    source.run(["down", "--data", source.data().to_str().unwrap()]).ok();
-    source.kill_all();
-    StoppedInstallation::copy_of(&source.data())
+    source.stop_cleanly()
 }
 
 #[test]
@@ -49,13 +42,13 @@ fn check_directory(source: &StoppedInstallation) {
 }
 
 fn check_installation(source: &StoppedInstallation) {
-    let target = Installation::start_with(SHAPE, SMALL_SEGMENTS);
-    let admin = Actor::admin(&target);
+    let target = Store::start();
+    let admin = &target.admin;
     let salvage = |code: i32, tables: &str, options: &str| {
         let damaged = source.with_damaged_tables(&format!("tbl_name IN ({tables})"));
-        admin.exits(code, &format!("salvage {} --to / {options}", damaged.path("data").display()))
+        target.salvage(code, &damaged, options)
     };
-    std::fs::write(target.scratch().join("own"), "private").unwrap();
+    std::fs::write(target.installation.scratch().join("own"), "private").unwrap();
     admin.ok("bucket create docs");
     admin.ok("upload own /docs/own");
     assert!(salvage(6, "'grants'", "").err.contains("--merge /docs,"));
@@ -69,6 +62,6 @@ fn check_installation(source: &StoppedInstallation) {
 
     admin.ok("group add staff admin");
     assert!(salvage(6, "'user_groups'", "").err.contains("--merge group:staff,"));
-    admin.add_user(&target, "bob");
+    admin.add_user(&target.installation, "bob");
     assert!(salvage(6, "'users'", "--merge group:staff").err.contains("--merge ann,bob,/ann,/bob,"));
 }

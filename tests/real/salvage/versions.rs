@@ -1,33 +1,20 @@
 //! Salvage into an installation keeps versions, locks and versioning.
 
-use client::Client;
 use client::access::{GrantKind, Grantee, Rights};
 use client::download::{DownloadOptions, Sink};
 use client::upload::{Source, UploadOptions};
 use common::ids::VersionId;
-use dbfs_tests::{Installation, Ran, Shape, until};
+use dbfs_tests::until;
 use proto::metadata::MODE;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::{self as wire, Attributes, VersioningState};
-use proto::objects::{Purpose, etag, path_of_key, version_id};
-use tokio::runtime::Runtime;
+use proto::objects::{etag, version_id};
 
 use super::stopped::StoppedInstallation;
-use crate::clients::connect;
+use super::store::Store;
 use crate::history_fixture;
+use crate::mount::driver::block_on;
 use crate::rebuild::backups::{create, destroy_and_restore};
-use crate::settings::SMALL_SEGMENTS;
-use crate::sharing::actor::Actor;
-
-const SHAPE: Shape = Shape { supernodes: 1, clusters: 1, nodes: 2 };
-
-/// An installation, as its administrator sees it by key.
-struct Store {
-    client: Client,
-    runtime: Runtime,
-    admin: Actor,
-    installation: Installation,
-}
 
 /// A version or delete marker.
 #[derive(Clone, PartialEq, Debug)]
@@ -43,40 +30,18 @@ struct Seen {
 }
 
 impl Store {
-    fn start() -> Self {
-        let installation = Installation::start_with(SHAPE, SMALL_SEGMENTS);
-        let runtime = Runtime::new().unwrap();
-        let client = runtime.block_on(connect(&installation));
-        Self { client, runtime, admin: Actor::admin(&installation), installation }
-    }
-
-    fn stop(mut self) -> StoppedInstallation {
-        self.installation.kill_all();
-        StoppedInstallation::copy_of(&self.installation.data())
-    }
-
-    fn salvage(&self, code: i32, source: &StoppedInstallation, options: &str) -> Ran {
-        self.admin.exits(code, &format!("salvage {} --to / {options}", source.path("data").display()))
-    }
-
-    fn put_with(&self, bucket: &str, key: &str, text: &str, attributes: Attributes) {
-        let tags = vec![wire::Pair::new("length", text.len().to_string())];
-        let attributes = Some(Attributes { tags, ..attributes });
-        let purpose = Purpose::Object(wire::ObjectWrite { key: key.into(), attributes, ..Default::default() });
-        let metadata = [("colour".into(), text.chars().take(5).collect())].into();
-        let options = UploadOptions { metadata, purpose: Some(Box::new(purpose)), ..Default::default() };
-        let path = path_of_key(bucket, key).unwrap();
-        self.runtime.block_on(self.client.upload(Source::bytes(text.as_bytes().to_vec()), &path, options)).unwrap();
-    }
-
-    fn put(&self, bucket: &str, key: &str, text: &str) {
-        self.put_with(bucket, key, text, Attributes::default());
+    /// Shares `path` with the group `staff`.
+    fn share(&self, path: &str) {
+        let path = path.parse().unwrap();
+        let staff = Grantee::Group("staff".into());
+        block_on(self.client.grants().change_of_kind(GrantKind::Share, &path, &staff, Rights::READ, Rights::NONE))
+            .unwrap();
     }
 
     fn change(&self, bucket: &str, key: &str, action: Action) {
         let change =
             wire::Change { bucket: bucket.into(), key: key.into(), action: Some(action), ..Default::default() };
-        self.runtime.block_on(self.client.objects().change(change)).unwrap();
+        block_on(self.client.objects().change(change)).unwrap();
     }
 
     fn set_versioning(&self, bucket: &str, state: VersioningState) {
@@ -85,16 +50,16 @@ impl Store {
 
     fn settings(&self, bucket: &str) -> (wire::BucketSettings, wire::BucketRules) {
         let request = wire::GetBucketSettingsRequest { bucket: bucket.into(), with_rules: true, ..Default::default() };
-        let reply = self.runtime.block_on(self.client.objects().bucket_settings(request)).unwrap();
+        let reply = block_on(self.client.objects().bucket_settings(request)).unwrap();
         (reply.settings.unwrap(), reply.rules.unwrap())
     }
 
     fn versions(&self, bucket: &str) -> Vec<Seen> {
         let request =
             wire::ListObjectsRequest { bucket: bucket.into(), limit: 1000, versions: true, ..Default::default() };
-        let page = self.runtime.block_on(self.client.objects().list(request)).unwrap();
+        let page = block_on(self.client.objects().list(request)).unwrap();
         assert!(!page.truncated);
-        page.objects.into_iter().map(|listed| self.runtime.block_on(self.inspect(bucket, listed))).collect()
+        page.objects.into_iter().map(|listed| block_on(self.inspect(bucket, listed))).collect()
     }
 
     async fn inspect(&self, bucket: &str, listed: wire::Object) -> Seen {
@@ -164,10 +129,7 @@ fn write_histories(source: &Store) {
     source.admin.ok("group create staff");
     for name in ["kept", "gone"] {
         source.put("shared", &format!("{name}/file"), "one");
-        let path = format!("/shared/{name}").parse().unwrap();
-        let staff = Grantee::Group("staff".into());
-        let share = source.client.grants().change_of_kind(GrantKind::Share, &path, &staff, Rights::READ, Rights::NONE);
-        source.runtime.block_on(share).unwrap();
+        source.share(&format!("/shared/{name}"));
     }
     source.admin.ok("delete -r --yes /shared/gone");
     source.put("shared", "gone/file", "private");
@@ -316,7 +278,7 @@ fn lost_copy_in_the_target_is_replaced_or_reported() {
     target.admin.ok("bucket create plain");
     let private = "/plain/paper".parse().unwrap();
     let options = UploadOptions { metadata: [(MODE.into(), "600".into())].into(), ..Default::default() };
-    target.runtime.block_on(target.client.upload(Source::bytes(text.as_bytes().to_vec()), &private, options)).unwrap();
+    block_on(target.client.upload(Source::bytes(text.as_bytes().to_vec()), &private, options)).unwrap();
     target.salvage(0, &source, "");
     destroy_and_restore(&mut target.installation, "alpha");
     until("the loss", || {
@@ -337,7 +299,7 @@ fn lost_copy_in_the_target_is_replaced_or_reported() {
     for path in ["/plain/paper", "/docs/paper"] {
         assert!(target.admin.ok(&format!("cat {path}")) == text, "{path}");
     }
-    assert_eq!(target.runtime.block_on(target.client.stat(&private)).unwrap().metadata[MODE], "600");
+    assert_eq!(block_on(target.client.stat(&private)).unwrap().metadata[MODE], "600");
     let expected = ["/plain/dir", "/plain/dir", "/plain/old-paper", "/plain/old-paper", "/plain/paper"];
     assert_eq!(target.trash("plain"), expected, "each lost item gets one intact copy");
 }
@@ -365,11 +327,7 @@ fn share_is_not_bound_to_other_content_of_the_target() {
             source.put(bucket, key, "shared");
         }
         for name in ["file", "dir", "free"] {
-            let path = format!("/{bucket}/{name}").parse().unwrap();
-            let staff = Grantee::Group("staff".into());
-            let share =
-                source.client.grants().change_of_kind(GrantKind::Share, &path, &staff, Rights::READ, Rights::NONE);
-            source.runtime.block_on(share).unwrap();
+            source.share(&format!("/{bucket}/{name}"));
         }
     }
     let source = source.stop();
@@ -441,7 +399,7 @@ fn target_remembers_the_imports_that_the_source_has_deleted() {
     target.salvage(0, &source, "");
     let was_imported = |key: &str| {
         let request = wire::FindImportRequest { bucket: "admin".into(), key: key.into(), origin: Some(origin.clone()) };
-        target.runtime.block_on(target.client.objects().find_import(request)).unwrap().was_imported
+        block_on(target.client.objects().find_import(request)).unwrap().was_imported
     };
     assert!(was_imported("deleted") && !was_imported("other"));
 }
