@@ -42,8 +42,7 @@ fn new_leader_lists_a_silent_gateway_but_not_one_that_shut_down() {
         until("broadcasts", || heartbeats(installation).iter().zip(before).all(|(now, before)| *now >= before + 2.0));
     };
     wait_for_broadcasts(&installation);
-    signal(installation.process("gateway-2").pid.unwrap(), "TERM");
-    until("the gateway to exit", || installation.process("gateway-2").has_exited());
+    installation.terminate("gateway-2");
     wait_for_broadcasts(&installation);
     let leader = installation.leader_of("names");
     installation.process("gateway-1").kill();

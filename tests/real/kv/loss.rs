@@ -5,7 +5,8 @@ use proto::kv::shard_of;
 use serde_json::json;
 
 use super::setup::{
-    create_key, create_store, info, replica_directories, roll_back, rows, start, wait_for, wait_until_healthy,
+    create_key, create_store, info, replica_directories, roll_back, rows, start, start_with_store, wait_for,
+    wait_until_healthy,
 };
 
 /// One key of each shard of a store with two shards.
@@ -43,8 +44,7 @@ fn lose(installation: &mut Installation, nodes: &[&str], shards: &[usize]) {
 #[test]
 fn lost_shards_are_reported_and_restored_in_place() {
     assert_eq!(KEYS.map(|key| shard_of(key.as_bytes(), 2)), [0, 1]);
-    let mut installation = start(3, &[]);
-    create_store(&installation, "data", 2, 3);
+    let mut installation = start_with_store(2, &[]);
     let (key_id, _) = create_key(&installation, "data");
     put_all(&installation, "data", "old");
     let backups = &installation.scratch().join("backups").display().to_string();
@@ -112,8 +112,7 @@ fn rollback_keeps_newer_stores_and_returns_purged_ones_whose_files_remain() {
 
 #[test]
 fn lost_shard_is_rebuilt_from_its_survivor_and_former_members_do_no_harm() {
-    let mut installation = start(3, &[]);
-    create_store(&installation, "data", 1, 3);
+    let mut installation = start_with_store(1, &[]);
     // With alpha-1 down, the survivor must receive every write.
     installation.process("alpha-1").kill();
     put_all(&installation, "data", "old");

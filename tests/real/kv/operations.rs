@@ -12,7 +12,7 @@ use futures::future::join_all;
 use proto::kv::v1::operation::Change;
 
 use super::direct::{DirectClient, Mode, operation, put};
-use super::setup::{create_store, open_store, start, wait_for};
+use super::setup::{open_store, start_with_store, wait_for};
 
 const KEYS: u64 = 10_000;
 const OPERATIONS: u64 = 10_000;
@@ -24,8 +24,8 @@ type Model = BTreeMap<Bytes, Bytes>;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "soak"]
 async fn ten_thousand_mixed_operations_match_a_model() {
-    let (installation, random) = (start(3, &[]), Random::seeded(dbfs_tests::seed(1)));
-    create_store(&installation, "data", 3, 3);
+    let random = Random::seeded(dbfs_tests::seed(1));
+    let installation = start_with_store(3, &[]);
     let store = open_store(&installation, "data").await;
     let workers = (0..WORKERS).map(|worker| load_and_operate(&store, worker, Random::seeded(random.number())));
     let model: Model = join_all(workers).await.into_iter().flatten().collect();
@@ -72,8 +72,7 @@ async fn scan(store: &Store, prefix: &str) -> Vec<(Bytes, Bytes)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn conditions_expiry_and_limits_are_enforced() {
-    let installation = start(3, &[]);
-    create_store(&installation, "data", 2, 3);
+    let installation = start_with_store(2, &[]);
     let store = open_store(&installation, "data").await;
     keys_expire(&installation, &store).await;
     one_of_many_swaps_wins(&store).await;

@@ -6,15 +6,14 @@ use proto::kv::v1::operation::Change;
 use proto::kv::v1::{Batch, ExecuteBatchesRequest, RedisCommand, RunScriptsRequest};
 
 use super::direct::{DirectClient, Mode, operation};
-use super::setup::{create_store, open_store, start};
+use super::setup::{open_store, start_with_store};
 
 /// Two of its replies exceed the size limit once the second key has a large value.
 const SCRIPT: &str = "return {redis.call('INCR', KEYS[1]), string.rep(redis.call('GET', KEYS[2]), 5)}";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retried_writes_get_the_first_reply_after_other_writes_and_at_the_next_leader() {
-    let mut installation = start(3, &[]);
-    create_store(&installation, "data", 1, 3);
+    let mut installation = start_with_store(1, &[]);
     let store = open_store(&installation, "data").await;
     let direct = DirectClient::connect(&installation, "data").await;
     store.put("text", "a").await.unwrap();

@@ -12,7 +12,7 @@ use rusqlite::Connection;
 use super::contents::Contents;
 use super::direct::{DirectClient, Mode, operation};
 use super::setup::{
-    create_store, kv_directory, open_store, replica_directories, rows, start, wait_for, wait_until_healthy,
+    kv_directory, open_store, replica_directories, rows, start_with_store, wait_for, wait_until_healthy,
 };
 
 const NODES: [&str; 3] = ["alpha-1", "alpha-2", "alpha-3"];
@@ -22,8 +22,8 @@ const VALUES_BEYOND_LOG: usize = 56;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "soak"]
 async fn killed_nodes_return_in_any_order_and_on_other_ports() {
-    let (mut installation, random) = (start(3, &[]), Random::seeded(dbfs_tests::seed(1)));
-    create_store(&installation, "data", 3, 3);
+    let random = Random::seeded(dbfs_tests::seed(1));
+    let mut installation = start_with_store(3, &[]);
     let (store, mut contents) = (open_store(&installation, "data").await, Contents::default());
     let mut direct = DirectClient::connect(&installation, "data").await;
     a_retry_at_the_next_leader_counts_once(&mut installation, &direct, &store).await;
@@ -110,8 +110,7 @@ fn move_to_other_ports(installation: &mut Installation, name: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "soak"]
 async fn lost_and_damaged_replicas_are_restored() {
-    let mut installation = start(3, &[]);
-    create_store(&installation, "data", 2, 3);
+    let mut installation = start_with_store(2, &[]);
     let (store, mut contents) = (open_store(&installation, "data").await, Contents::default());
     let direct = DirectClient::connect(&installation, "data").await;
     contents.change(&store).await;
@@ -171,8 +170,7 @@ fn has_purged_log(replica: &Path) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "soak"]
 async fn a_store_survives_new_keys_and_certificates() {
-    let mut installation = start(3, &[]);
-    create_store(&installation, "data", 2, 3);
+    let mut installation = start_with_store(2, &[]);
     let (store, mut contents) = (open_store(&installation, "data").await, Contents::default());
     contents.change(&store).await;
     let data = installation.data().display().to_string();

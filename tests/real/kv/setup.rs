@@ -14,6 +14,13 @@ pub(crate) fn start(nodes: u32, environment: &[(&str, &str)]) -> Installation {
     Installation::with_one_supernode(Shape { supernodes: 1, clusters: 1, nodes }, environment)
 }
 
+/// Like [`start`] with three nodes, which each have a replica of the `shards` shards of the store `data`.
+pub(crate) fn start_with_store(shards: u32, environment: &[(&str, &str)]) -> Installation {
+    let installation = start(3, environment);
+    create_store(&installation, "data", shards, 3);
+    installation
+}
+
 /// Creates a store, waits until it is healthy, and returns its [`info`].
 pub(crate) fn create_store(installation: &Installation, name: &str, shards: u32, replicas: u32) -> Value {
     let (shards, replicas) = (shards.to_string(), replicas.to_string());

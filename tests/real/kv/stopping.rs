@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use dbfs_tests::{Installation, signal, transient, until};
+use dbfs_tests::{Installation, transient, until};
 use redis::{Commands, Connection, RedisResult};
 
 use super::setup::{create_key, create_store, leader_of, resp_addresses, start, wait_until_healthy};
@@ -86,9 +86,7 @@ fn every_increment_is_answered(installation: &mut Installation, store: &str, add
     };
     let clients = Vec::from_iter(addresses.iter().flat_map(|address| [(address, 1), (address, 20)]).map(start_client));
     until("increments", || replies.load(Ordering::Relaxed) > 1000);
-    let process = installation.process(&leader);
-    signal(process.pid.unwrap(), "TERM");
-    until("the node to exit", || process.has_exited());
+    installation.terminate(&leader);
     stop.store(true, Ordering::Relaxed);
     installation.restart(&leader, &[]);
     let closed = clients.into_iter().map(|client| client.join().unwrap()).filter(Option::is_none).count();

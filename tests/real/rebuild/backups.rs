@@ -13,10 +13,8 @@ fn directory(installation: &Installation) -> String {
 }
 
 pub(crate) fn create(installation: &Installation) -> PathBuf {
-    installation.run(["backup", "create", "--json", &directory(installation)]).ok().json()["path"]
-        .as_str()
-        .unwrap()
-        .into()
+    let created = installation.run(["backup", "create", "--json", &directory(installation)]).ok().json();
+    created["path"].as_str().unwrap().into()
 }
 
 pub(super) fn restore(installation: &Installation, flags: &[&str]) -> Ran {
@@ -82,20 +80,14 @@ fn restoring_one_backup_twice_reuses_no_ids_and_reclaims_nothing_until_confirmed
 fn confirmation_recovers_the_files_that_were_written_after_the_backup() {
     const LARGE: u64 = (2 << 20) + 5;
     let mut installation = Installation::start(Shape { clusters: 2, ..Shape::SMALLEST });
-    let update = |installation: &Installation, name: &str, byte| {
-        let source = installation.scratch().join(name);
-        let mut content = std::fs::read(&source).unwrap();
-        content[1 << 20] ^= byte;
-        std::fs::write(&source, content).unwrap();
-        installation.run(["update", source.to_str().unwrap(), &format!("/admin/{name}")]).ok();
-    };
+    let edit = |installation: &Installation, name, byte: u8| update(installation, name, name, |it| it[1 << 20] ^= byte);
     put(&installation, "replaced", CHUNKED);
     put(&installation, "updated", LARGE);
     create(&installation);
     put(&installation, "replaced", CHUNKED + 1);
     put(&installation, "large", LARGE);
-    update(&installation, "updated", 1);
-    update(&installation, "large", 2);
+    edit(&installation, "updated", 1);
+    edit(&installation, "large", 2);
     let names = ["large", "replaced", "updated"];
 
     // The clusters lose the manifests.
@@ -119,7 +111,7 @@ fn confirmation_recovers_the_files_that_were_written_after_the_backup() {
     create(&installation);
     installation.run(["bucket", "create", "later"]).ok();
     put(&installation, "replaced", CHUNKED + 2);
-    update(&installation, "large", 4);
+    edit(&installation, "large", 4);
     let source = installation.scratch().join("large");
     installation.run(["upload", source.to_str().unwrap(), "/later/file"]).ok();
     installation.run(["replication", "status", "--wait"]).ok();

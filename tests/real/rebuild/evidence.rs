@@ -76,17 +76,6 @@ fn disks_that_return_after_a_forced_confirmation_give_unknown_files_a_name() {
     confirm_without_two_disks("", Absence::DisksUnmounted, "/admin/lost+found/admin");
 }
 
-/// Changes the local file `name`, and stores the change at `/admin/REMOTE`. Returns the new version.
-fn update(installation: &Installation, name: &str, remote: &str, change: impl FnOnce(&mut Vec<u8>)) -> Value {
-    let source = installation.scratch().join(name);
-    let mut content = std::fs::read(&source).unwrap();
-    change(&mut content);
-    std::fs::write(&source, content).unwrap();
-    let path = format!("/admin/{remote}");
-    installation.run(["update", source.to_str().unwrap(), &path]).ok();
-    installation.run(["stat", "--json", &path]).ok().json()["version"].take()
-}
-
 #[test]
 fn restore_of_all_groups_keeps_later_updates_and_overdue_trash() {
     let mut installation = Installation::start(Shape::SMALLEST);

@@ -38,6 +38,17 @@ fn put(installation: &Installation, name: &str, bytes: u64) -> u64 {
     installation.run(["stat", "--json", &path]).ok().json()["version"].as_u64().unwrap()
 }
 
+/// Changes the local file `name`, and stores the change at `/admin/REMOTE`. Returns the new version.
+fn update(installation: &Installation, name: &str, remote: &str, change: impl FnOnce(&mut Vec<u8>)) -> Value {
+    let source = installation.scratch().join(name);
+    let mut content = std::fs::read(&source).unwrap();
+    change(&mut content);
+    std::fs::write(&source, content).unwrap();
+    let path = format!("/admin/{remote}");
+    installation.run(["update", source.to_str().unwrap(), &path]).ok();
+    installation.run(["stat", "--json", &path]).ok().json()["version"].take()
+}
+
 fn assert_intact(installation: &Installation, name: &str) {
     assert_intact_at(installation, &format!("/admin/{name}"), name);
 }

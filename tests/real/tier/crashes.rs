@@ -62,9 +62,7 @@ fn death_at_every_step_loses_no_file_and_leaks_no_object() {
 #[test]
 #[ignore = "soak"]
 fn audit_deletes_an_object_that_arrives_late_but_no_foreign_object() {
-    let Some(mut tiered) = TierFixture::start(super::ONE_NODE, &[AUDIT_SOON]) else { return };
-    tiered.upload("/admin/file", 70_000);
-    tiered.set_mode("mirror");
+    let Some(tiered) = TierFixture::with_file(super::ONE_NODE, &[AUDIT_SOON], 70_000, "mirror") else { return };
     let (name, content) = tiered.objects.read_all("chunks").remove(0);
     tiered.run("bucket set admin --tier none").ok();
     tiered.wait_for_status("the object to be deleted", |status| status["objects"] == 0);

@@ -5,11 +5,10 @@ use serde_json::json;
 
 use super::objects::Objects;
 use super::proxy::Fault;
-use super::{CHUNK, LENGTH, ONE_NODE, RECLAIM_SOON, THREE_NODES, TierFixture};
+use super::{CHUNK, FILE, LENGTH, ONE_NODE, RECLAIM_SOON, THREE_NODES, TierFixture};
 use crate::repair::{damage, holders};
 use crate::settings::{Overrides, SCRUB_SOON};
 
-const FILE: &str = "/admin/file";
 const SCRUB_TIER_SOON: Overrides = &[("DBFS__CHUNKSERVER__TIER__SCRUB_PERIOD", "2s")];
 const SHORT_TIMEOUT: Overrides = &[("DBFS__CHUNKSERVER__TIER__TIMEOUT", "3s")];
 
@@ -71,9 +70,9 @@ fn replicas_of_a_moved_file_are_not_dropped_while_the_tier_fails() {
 fn reads_that_wait_for_a_hung_server_do_not_block_reads_of_replicas() {
     let settings =
         &[("DBFS__CHUNKSERVER__DATA_PLANE__GETS_IN_FLIGHT_MAX", "4"), ("DBFS__CHUNKSERVER__TIER__TIMEOUT", "5m")];
-    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[RECLAIM_SOON, settings]) else { return };
-    tiered.upload(FILE, 8 * CHUNK);
-    tiered.set_mode("move");
+    let Some(mut tiered) = TierFixture::with_file(ONE_NODE, &[RECLAIM_SOON, settings], 8 * CHUNK, "move") else {
+        return;
+    };
     tiered.wait_until_dropped();
     tiered.run("bucket create local").ok();
     tiered.upload("/local/file", 100);
@@ -91,9 +90,7 @@ fn reads_that_wait_for_a_hung_server_do_not_block_reads_of_replicas() {
 
 #[test]
 fn missing_and_damaged_objects_are_found_and_replaced() {
-    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[RECLAIM_SOON]) else { return };
-    tiered.upload(FILE, LENGTH);
-    tiered.set_mode("mirror");
+    let Some(tiered) = TierFixture::with_file(ONE_NODE, &[RECLAIM_SOON], LENGTH, "mirror") else { return };
     let objects = tiered.objects.read_all("chunks");
     tiered.objects.delete(&objects[0].0);
     tiered.objects.put_damaged(&objects[1].0, &objects[1].1);
@@ -111,9 +108,7 @@ fn missing_and_damaged_objects_are_found_and_replaced() {
 
 #[test]
 fn damaged_records_and_labels_are_found_and_replaced_in_the_background() {
-    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[SCRUB_TIER_SOON]) else { return };
-    tiered.upload(FILE, LENGTH);
-    tiered.set_mode("mirror");
+    let Some(tiered) = TierFixture::with_file(ONE_NODE, &[SCRUB_TIER_SOON], LENGTH, "mirror") else { return };
     let mut objects = tiered.objects.read_all("chunks");
     tiered.objects.put_damaged(&objects[0].0, &objects[0].1);
     *objects[1].1.last_mut().unwrap() ^= 1;
@@ -153,9 +148,7 @@ fn chunks_keep_their_replicas_until_the_replica_bucket_has_intact_copies() {
 #[test]
 #[ignore = "soak"]
 fn moved_file_is_read_and_repaired_from_the_replica_bucket() {
-    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[RECLAIM_SOON, SHORT_TIMEOUT]) else { return };
-    tiered.upload(FILE, LENGTH);
-    tiered.set_mode("move");
+    let Some(tiered) = TierFixture::with_file(ONE_NODE, &[RECLAIM_SOON, SHORT_TIMEOUT], LENGTH, "move") else { return };
     tiered.wait_until_dropped();
     tiered.proxy.set(Fault::Throttle);
     assert_eq!(tiered.download(FILE).map(drop).unwrap_err().code, 5);
@@ -187,9 +180,7 @@ fn moved_file_is_read_and_repaired_from_the_replica_bucket() {
 #[test]
 #[ignore = "soak"]
 fn file_whose_only_object_is_damaged_is_reported_until_the_object_is_restored() {
-    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[RECLAIM_SOON]) else { return };
-    tiered.upload(FILE, 5 << 16);
-    tiered.set_mode("move");
+    let Some(tiered) = TierFixture::with_file(ONE_NODE, &[RECLAIM_SOON], 5 << 16, "move") else { return };
     tiered.wait_until_dropped();
     let (name, content) = tiered.objects.read_all("chunks").remove(0);
     tiered.objects.put_damaged(&name, &content);
@@ -215,9 +206,9 @@ fn file_whose_only_object_is_damaged_is_reported_until_the_object_is_restored() 
 #[test]
 #[ignore = "soak"]
 fn block_that_is_damaged_in_every_replica_is_repaired_from_the_tier() {
-    let Some(mut tiered) = TierFixture::start(THREE_NODES, &[RECLAIM_SOON, SCRUB_SOON]) else { return };
-    tiered.upload(FILE, LENGTH);
-    tiered.set_mode("mirror");
+    let Some(mut tiered) = TierFixture::with_file(THREE_NODES, &[RECLAIM_SOON, SCRUB_SOON], LENGTH, "mirror") else {
+        return;
+    };
     tiered.run("heal pause").ok();
     for node in &holders(&tiered.installation, FILE).unwrap()[0] {
         damage(&tiered.installation, node, &tiered.files[FILE][..4096]);

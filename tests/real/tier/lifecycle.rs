@@ -2,11 +2,10 @@
 
 use dbfs_tests::{Shape, until};
 
-use super::{CHUNK, LENGTH, ONE_NODE, RECLAIM_SOON, THREE_NODES, TierFixture, WITH_CACHE};
+use super::{CHUNK, FILE, LENGTH, ONE_NODE, RECLAIM_SOON, THREE_NODES, TierFixture, WITH_CACHE};
 use crate::replication::wait_for_copies;
 use crate::snapshots::leave_to_snapshots;
 
-const FILE: &str = "/admin/file";
 const HELD: &str = "/admin@old/file";
 
 #[test]
@@ -49,9 +48,7 @@ fn files_are_mirrored_then_moved_then_recalled() {
 
 #[test]
 fn tier_is_removed_while_every_node_still_has_a_leaving_replica() {
-    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[]) else { return };
-    tiered.upload(FILE, LENGTH);
-    tiered.set_mode("move");
+    let Some(tiered) = TierFixture::with_file(ONE_NODE, &[], LENGTH, "move") else { return };
     tiered.run_with_timeout("tier remove cold --yes").ok();
     assert!(tiered.has_replicas(FILE, 1));
     tiered.assert_readable();
@@ -84,9 +81,10 @@ fn small_chunks_are_packed_and_deleted_data_leaves_the_tier() {
 #[test]
 #[ignore = "soak"]
 fn moved_file_is_read_through_and_copied_to_another_cluster() {
-    let Some(mut tiered) = TierFixture::start(Shape { clusters: 2, ..ONE_NODE }, &[RECLAIM_SOON]) else { return };
-    tiered.upload(FILE, LENGTH);
-    tiered.set_mode("move");
+    let Some(mut tiered) = TierFixture::with_file(Shape { clusters: 2, ..ONE_NODE }, &[RECLAIM_SOON], LENGTH, "move")
+    else {
+        return;
+    };
     tiered.wait_until_dropped();
     for node in ["alpha-1", "beta-1"] {
         let home = tiered.installation.process(node).control.clone();
@@ -161,6 +159,5 @@ fn bad_tiers_and_policies_are_refused_and_secrets_are_not_shown() {
     assert_eq!(tiered.run("tier list --json").ok().json()["buckets"], 0);
 
     let outputs = ["tier list --json", "status --json", "audit --json"].map(|line| tiered.run(line).ok().out);
-    let logs = tiered.installation.processes.iter().map(|process| std::fs::read_to_string(&process.log).unwrap());
-    assert!(logs.chain(outputs).all(|text| !text.contains(dbfs_tests::S3Server::SECRET)));
+    assert!(!(tiered.installation.logs() + &outputs.concat()).contains(dbfs_tests::S3Server::SECRET));
 }

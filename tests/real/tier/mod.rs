@@ -20,6 +20,7 @@ use crate::settings::{Overrides, SMALL_SEGMENTS};
 use objects::Objects;
 use proxy::Proxy;
 
+const FILE: &str = "/admin/file";
 const CHUNK: u64 = 2 << 20;
 /// A file of this length has two full chunks, which get one object each, and a short chunk, which is packed.
 const LENGTH: u64 = 2 * CHUNK + 70_001;
@@ -64,6 +65,14 @@ impl TierFixture {
     fn start(shape: Shape, overrides: &[&[(&str, &str)]]) -> Option<Self> {
         let tiered = Self::start_without_tier(shape, overrides)?;
         tiered.add_tier("").ok();
+        Some(tiered)
+    }
+
+    /// Like [`TierFixture::start`], with [`FILE`] of `length` bytes in a bucket that has the tier mode `mode`.
+    fn with_file(shape: Shape, overrides: &[&[(&str, &str)]], length: u64, mode: &str) -> Option<Self> {
+        let mut tiered = Self::start(shape, overrides)?;
+        tiered.upload(FILE, length);
+        tiered.set_mode(mode);
         Some(tiered)
     }
 

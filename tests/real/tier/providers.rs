@@ -6,9 +6,7 @@ use dbfs_tests::{Ran, S3Server, until};
 use serde_json::json;
 
 use super::proxy::Fault;
-use super::{LENGTH, ONE_NODE, RECLAIM_SOON, TierFixture};
-
-const FILE: &str = "/admin/file";
+use super::{FILE, LENGTH, ONE_NODE, RECLAIM_SOON, TierFixture};
 
 /// Sends a signed request about the bucket, and returns the reply.
 fn curl(server: &S3Server, query: &str, arguments: &[&str]) -> String {
@@ -48,9 +46,7 @@ fn versions_are_deleted_once_permitted_unless_someone_else_deleted_their_object(
 
 #[test]
 fn archived_objects_are_reported_and_neither_replace_replicas_nor_count_as_lost() {
-    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[]) else { return };
-    tiered.upload(FILE, LENGTH);
-    tiered.set_mode("mirror");
+    let Some(tiered) = TierFixture::with_file(ONE_NODE, &[], LENGTH, "mirror") else { return };
     tiered.proxy.set(Fault::Archive);
     tiered.run("bucket set admin --tier-mode move").ok();
     until("a problem in `dbfs status`", || tiered.run("status").out.contains("has archived"));

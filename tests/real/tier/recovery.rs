@@ -7,12 +7,11 @@ use super::proxy::Fault;
 use super::{DEFAULTS, KEY_FILE, LENGTH, ONE_NODE, RECLAIM_SOON, SERVERS, TierFixture, WITH_CACHE};
 use crate::encryption::{MARKER, files_with_markers};
 use crate::rebuild::trial::Trial;
+use crate::settings::Overrides;
 
-/// Deletes the data directories of all servers, chunks included, and restores the metadata from `backups`.
-fn lose_everything_and_restore(tiered: &mut TierFixture, backups: &str, environment: &[(&str, &str)]) {
-    lose_and_restore(tiered, &SERVERS, backups, environment);
-}
+const SCHEDULE: Overrides = &[("DBFS__SUPERNODE__BACKUP__TIER", "cold"), ("DBFS__SUPERNODE__BACKUP__INTERVAL", "5s")];
 
+/// Deletes the data directories of the servers `lost`, chunks included, and restores the metadata from `backups`.
 fn lose_and_restore(tiered: &mut TierFixture, lost: &[&str], backups: &str, environment: &[(&str, &str)]) {
     tiered.installation.kill_all();
     let data = tiered.installation.data();
@@ -55,8 +54,7 @@ fn converted_installation_shows_no_markers_in_s3_and_is_restored_from_it() {
     tiered.assert_readable();
     until("the chunks to be cached", || tiered.metric_sum("dbfs_read_cache_bytes") > 1_600_000);
 
-    let schedule = [("DBFS__SUPERNODE__BACKUP__TIER", "cold"), ("DBFS__SUPERNODE__BACKUP__INTERVAL", "5s")];
-    tiered.installation.restart("supernode-1", &[&schedule[..], encrypted].concat());
+    tiered.installation.restart("supernode-1", &[SCHEDULE, encrypted].concat());
     wait_for_backup(&tiered);
     assert!(tiered.run("tier remove cold --yes").err.contains("backups are copied"));
     tiered.installation.kill_all();
@@ -67,7 +65,7 @@ fn converted_installation_shows_no_markers_in_s3_and_is_restored_from_it() {
     }
 
     tiered.run(&format!("backup fetch {fetched} {}", tiered.server.flags().join(" "))).ok();
-    lose_everything_and_restore(&mut tiered, &fetched, encrypted);
+    lose_and_restore(&mut tiered, &SERVERS, &fetched, encrypted);
     for (path, content) in &tiered.files {
         assert!(until(path, || tiered.download(path)) == *content, "{path}");
     }
@@ -91,7 +89,7 @@ fn restore_finds_chunks_that_were_moved_after_the_backup() {
     tiered.wait_until_idle();
 
     tiered.proxy.set(Fault::Throttle);
-    lose_everything_and_restore(&mut tiered, &backups, &[]);
+    lose_and_restore(&mut tiered, &SERVERS, &backups, &[]);
     until("the report to wait for the tier", || tiered.run("backup report").err.contains("tier cold"));
     tiered.proxy.set(Fault::None);
     let report = until("the report", || tiered.installation.try_run(["backup", "report"]));
@@ -120,8 +118,7 @@ fn restored_installation_leaves_the_tier_alone_until_it_is_taken_over() {
     let original = tiered.objects.list("chunks");
     assert_eq!(original.len(), 6);
 
-    let schedule = [("DBFS__SUPERNODE__BACKUP__TIER", "cold"), ("DBFS__SUPERNODE__BACKUP__INTERVAL", "5s")];
-    lose_everything_and_restore(&mut tiered, &backups, &schedule);
+    lose_and_restore(&mut tiered, &SERVERS, &backups, SCHEDULE);
     until("the report", || tiered.installation.try_run(["backup", "report"]));
     assert!(tiered.run("tier take-over cold --yes").err.contains("not confirmed"));
     assert!(tiered.run("backup confirm --discard --yes").ok().err.contains("dbfs tier take-over cold"));
@@ -180,8 +177,7 @@ fn trial_takes_a_live_tier_only_by_force_and_the_displaced_side_deletes_nothing(
     trial.run(&tiered.installation, "tier take-over cold --force --yes").ok();
     tiered.delete("/admin/first");
     tiered.upload("/admin/new", LENGTH);
-    let schedule = [("DBFS__SUPERNODE__BACKUP__TIER", "cold"), ("DBFS__SUPERNODE__BACKUP__INTERVAL", "5s")];
-    tiered.installation.restart("supernode-1", &schedule);
+    tiered.installation.restart("supernode-1", SCHEDULE);
     for problem in ["cluster alpha: another installation has taken", "not copied: another installation has taken"] {
         until(problem, || tiered.status()["problems"].to_string().contains(problem));
     }
@@ -205,12 +201,10 @@ fn trial_takes_a_live_tier_only_by_force_and_the_displaced_side_deletes_nothing(
 
 #[test]
 fn takeover_needs_force_if_the_original_has_left_no_refresh() {
-    let Some(mut tiered) = TierFixture::start(ONE_NODE, &[]) else { return };
+    let Some(mut tiered) = TierFixture::with_file(ONE_NODE, &[], 70_000, "move") else { return };
     let backups = tiered.installation.scratch().join("backups").display().to_string();
-    tiered.upload("/admin/file", 70_000);
-    tiered.set_mode("move");
     tiered.run(&format!("backup create {backups}")).ok();
-    lose_everything_and_restore(&mut tiered, &backups, &[]);
+    lose_and_restore(&mut tiered, &SERVERS, &backups, &[]);
     // Release 0.4.0 writes no such objects.
     tiered.objects.list("owners").iter().for_each(|(name, _)| tiered.objects.delete(name));
     confirm(&tiered);
@@ -275,7 +269,7 @@ fn encrypted_tier_that_the_backup_lacks_is_readable_once_it_is_added_again() {
     until("the copy of the key", || tiered.objects.list("keys").len() == 1);
 
     // The tier is added only after the confirmation, and at first without the master key.
-    lose_everything_and_restore(&mut tiered, &backups, &[]);
+    lose_and_restore(&mut tiered, &SERVERS, &backups, &[]);
     confirm(&tiered);
     assert!(tiered.add_tier("").err.contains("E_MASTER_KEY"));
     SERVERS.iter().for_each(|name| tiered.installation.restart(name, &[(KEY_FILE, &key)]));
@@ -283,7 +277,7 @@ fn encrypted_tier_that_the_backup_lacks_is_readable_once_it_is_added_again() {
     assert_eq!(until("the preview", || preview_takeover(&tiered))["unexamined_objects"], 3);
     assert!(tiered.run("tier take-over cold --yes").err.contains("has not examined"));
 
-    lose_everything_and_restore(&mut tiered, &backups, &[(KEY_FILE, &key)]);
+    lose_and_restore(&mut tiered, &SERVERS, &backups, &[(KEY_FILE, &key)]);
     until("the tier to be added", || tiered.add_tier("").code == 0);
     confirm(&tiered);
     tiered.files.insert("/admin/lost+found/admin/after".to_owned(), after);

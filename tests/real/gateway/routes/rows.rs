@@ -246,16 +246,8 @@ const SNAPSHOTS: &[Row] = &[
 /// These rows come last, because they turn on versioning in `team`.
 const VERSIONS: &[Row] = &[
     ("GET buckets/{name}/history", "D+++++++", |_, _| read("buckets/team/history", "versioning")),
-    ("PATCH buckets/{name}/history", ACCOUNT, |_, name| {
-        let limit = name.trim_start_matches("object");
-        let body = json!({"keep_versions": limit.parse::<u32>().unwrap()});
-        change("buckets/team/history").body(body).with_list_probe("buckets/team/history", limit)
-    }),
-    ("PATCH buckets/{name}", "NDDDDD++", |_, name| {
-        let limit = name.trim_start_matches("object");
-        let body = json!({"keep_versions": limit.parse::<u32>().unwrap()});
-        change("buckets/team").body(body).with_list_probe("buckets/team/history", limit)
-    }),
+    ("PATCH buckets/{name}/history", ACCOUNT, |_, name| limit_versions("buckets/team/history", name)),
+    ("PATCH buckets/{name}", "NDDDDD++", |_, name| limit_versions("buckets/team", name)),
     ("GET versions", LIST, |_, _| read("versions?path=/team/docs/report.pdf", "latest")),
     ("GET versions/deleted", "D++Df+++", |all, name| {
         deleted_version(all, name);
@@ -291,6 +283,12 @@ fn deleted_version(all: &Callers, name: &str) -> Value {
     all.team.change("PATCH buckets/team/history", json!({"versioning": "on"}));
     all.team.change(&format!("DELETE files{}", file(all, name)), Value::Null);
     all.team.get(&format!("versions?path={}", path(name)))["items"][1]["version"].take()
+}
+
+fn limit_versions(target: &str, name: &str) -> Case {
+    let limit = name.trim_start_matches("object");
+    let body = json!({"keep_versions": limit.parse::<u32>().unwrap()});
+    change(target).body(body).with_list_probe("buckets/team/history", limit)
 }
 
 fn create_upload(name: &str) -> Case {

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use dbfs_tests::{Foreground, Installation, Ran, skip};
 
 use crate::kv::setup::{
-    create_key, create_store, has_redis_clients, leader_of, resp_addresses, start, wait_until_healthy,
+    create_key, has_redis_clients, leader_of, resp_addresses, start_with_store, wait_until_healthy,
 };
 
 #[test]
@@ -15,8 +15,7 @@ fn clients_and_libraries_work_across_failovers() {
     if !has_redis_clients() {
         return skip("install valkey-cli, and redis-py with `pip install redis`");
     }
-    let mut installation = start(3, &[]);
-    create_store(&installation, "data", 3, 3);
+    let mut installation = start_with_store(3, &[]);
     let (addresses, (id, secret)) = (resp_addresses(&installation, "data", 3), create_key(&installation, "data"));
     let ca = installation.data().join("ca/ca.pem");
     let valkey_cli = |address: &str, arguments: &str| {
@@ -78,7 +77,7 @@ fn a_lock_has_one_holder_while_nodes_are_killed(installation: &mut Installation,
         installation.start_missing();
         wait_until_healthy(installation, "default");
     }
-    ["alpha-1", "alpha-2", "alpha-3"].iter().for_each(|node| installation.process(node).kill());
+    installation.kill("alpha");
     installation.start_missing();
     wait_for_handovers();
 }

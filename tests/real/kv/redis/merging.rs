@@ -7,10 +7,9 @@ use common::time::Clock;
 use dbfs_tests::{Installation, until};
 
 use super::raw::RawConnection;
-use crate::kv::setup::{committed_writes, create_key, create_store, leader_of, resp_addresses, start};
+use crate::kv::setup::{committed_writes, create_key, leader_of, resp_addresses, start_with_store};
 use crate::restart::StopOnDrop;
 
-const NODES: [&str; 3] = ["alpha-1", "alpha-2", "alpha-3"];
 const SCRIPTS_PER_CLIENT: usize = 8;
 /// Increments a key without `INCR`, so that a missed conflict loses an update.
 const INCREMENT: &str = "EVAL redis.call('set',KEYS[1],redis.call('get',KEYS[1])+1);return(1) 1 sum";
@@ -18,8 +17,7 @@ const INCREMENT: &str = "EVAL redis.call('set',KEYS[1],redis.call('get',KEYS[1])
 #[test]
 fn pipelines_scripts_and_deadlines_work_through_every_node() {
     let environment = [("DBFS__CHUNKSERVER__KV__TLS", "false"), ("DBFS__CHUNKSERVER__KV__LOG_REQUESTS", "true")];
-    let mut installation = start(3, &environment);
-    create_store(&installation, "data", 1, 3);
+    let mut installation = start_with_store(1, &environment);
     let (addresses, key) = (resp_addresses(&installation, "data", 3), create_key(&installation, "data"));
     let connect = |number: usize| RawConnection::log_in(&addresses[number % 3], &key);
     // A script waits until the new shard has reached its feature level.
@@ -36,7 +34,7 @@ fn pipelines_scripts_and_deadlines_work_through_every_node() {
     let set_at = format!("SET at v EXAT {deadline}");
     connect(2).check(&[(&set_at, "+OK"), ("SET for v EX 5", "+OK"), ("SET kept v EX 5000", "+OK")]);
     let expired = Clock::real().wall().as_millis() + 6000;
-    NODES.iter().for_each(|node| installation.process(node).kill());
+    installation.kill("alpha");
     until("the deadlines to pass", || Clock::real().wall().as_millis() > expired);
     installation.start_missing();
     let mut raw = until("a login", || RawConnection::try_log_in(&addresses[0], &key));

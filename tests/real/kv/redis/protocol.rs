@@ -7,14 +7,13 @@ use dbfs_tests::{Installation, until};
 use redis::Commands;
 
 use super::raw::RawConnection;
-use crate::kv::setup::{create_key, create_store, resp_addresses, start};
+use crate::kv::setup::{create_key, create_store, resp_addresses, start_with_store};
 
 type Key = (String, String);
 
 #[test]
 fn replies_match_redis_and_bad_requests_are_refused() {
-    let mut installation = start(3, &[("DBFS__CHUNKSERVER__KV__TLS", "false")]);
-    create_store(&installation, "data", 3, 3);
+    let mut installation = start_with_store(3, &[("DBFS__CHUNKSERVER__KV__TLS", "false")]);
     let (addresses, key) = (resp_addresses(&installation, "data", 3), create_key(&installation, "data"));
     let mut raw = RawConnection::log_in(&addresses[0], &key);
     strings_and_numbers(&mut raw);

@@ -118,15 +118,15 @@ fn assert_repairs_replace_lost_files(site: &Site) {
 }
 
 /// Makes alpha store all new files.
-fn pause_beta(site: &Site) {
-    until("beta to be drained", || site.installation.try_run(["cluster", "drain", "beta", "--wait"]));
-    site.installation.wait_for_status("beta to refuse files", |it| it["clusters"][1]["accepts_files"] == false);
+fn pause_beta(installation: &Installation) {
+    until("beta to be drained", || installation.try_run(["cluster", "drain", "beta", "--wait"]));
+    installation.wait_for_status("beta to refuse files", |it| it["clusters"][1]["accepts_files"] == false);
 }
 
 #[test]
 fn retirement_names_its_losses_first_and_keeps_tiered_files_unless_told_otherwise() {
     let Some(mut site) = Site::start(TWO_CLUSTERS, &[]) else { return };
-    pause_beta(&site);
+    pause_beta(&site.installation);
     site.fill("all");
     let lost = site.select(|item| item.stored != Stored::Inline);
     site.run("cluster drain beta --cancel").ok();
@@ -152,8 +152,7 @@ fn retirement_names_its_losses_first_and_keeps_tiered_files_unless_told_otherwis
 fn lost_files_of_a_snapshot_are_named_and_written_off_by_their_plain_path() {
     let mut installation = Installation::start(Shape { supernodes: 1, ..TWO_CLUSTERS });
     let admin = Actor::admin(&installation);
-    until("beta to be drained", || installation.try_run(["cluster", "drain", "beta", "--wait"]));
-    installation.wait_for_status("beta to refuse files", |it| it["clusters"][1]["accepts_files"] == false);
+    pause_beta(&installation);
     for name in ["held", "trashed", "unchanged"] {
         put(&installation, name, CHUNKED);
     }
@@ -176,7 +175,7 @@ fn lost_files_of_a_snapshot_are_named_and_written_off_by_their_plain_path() {
 #[ignore = "soak"]
 fn lost_locked_version_blocks_a_drain_until_it_is_written_off() {
     let Some(mut site) = Site::start(TWO_CLUSTERS, &[]) else { return };
-    pause_beta(&site);
+    pause_beta(&site.installation);
     site.run("kv drop --yes keys").ok();
     let lost = lose_later_files(&mut site);
     report(&site.installation);
