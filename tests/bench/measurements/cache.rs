@@ -9,7 +9,7 @@ use dbfs_tests::{Installation, Shape};
 use crate::clients::{connect, connect_with};
 use crate::report::median;
 use crate::run::Run;
-use crate::systems::{Peer, print_version};
+use crate::systems::{Server, print_version};
 use crate::timing::{rate, store};
 
 const ROUNDS: usize = 3;
@@ -18,7 +18,7 @@ const LASTING: Duration = Duration::from_secs(2);
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 pub(crate) async fn shared_cache_speedup(run: &Run) {
     assert!(print_version("redis-server", "--version"), "install Redis");
-    let redis = Peer::start("redis");
+    let redis = Server::start_peer("redis");
     let path = "/admin/file".parse().unwrap();
     let no_hot_copies = [("DBFS__CHUNKSERVER__DATA_PLANE__HOT_BYTES_PER_SECOND_MIN", "0")];
     let installation = Installation::start_with(Shape::ONE_CLUSTER, &no_hot_copies);

@@ -64,10 +64,10 @@ impl Contender {
         match self.system {
             System::Dbfs | System::DbfsSingle => systems::start_dbfs(&self.program, self.shape()),
             System::DbfsHttps => systems::start_dbfs_with_https(&self.program, self.shape()),
-            System::Minio => systems::start_s3_peer("minio"),
-            System::MinioDurable => systems::start_s3_peer("minio-durable"),
-            System::Seaweedfs => systems::start_s3_peer("seaweedfs"),
-            System::SeaweedfsDurable => systems::start_s3_peer("seaweedfs-durable"),
+            System::Minio => Server::start_peer("minio"),
+            System::MinioDurable => Server::start_peer("minio-durable"),
+            System::Seaweedfs => Server::start_peer("seaweedfs"),
+            System::SeaweedfsDurable => Server::start_peer("seaweedfs-durable"),
         }
     }
 }

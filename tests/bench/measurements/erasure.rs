@@ -12,7 +12,7 @@ use dbfs_tests::{Installation, Shape, dbfs_binary, until};
 
 use crate::report::{format_ratios, median, print_table};
 use crate::run::Run;
-use crate::systems::{BUCKET, Server, print_version, run_rounds, s3_of, start_s3_peer};
+use crate::systems::{BUCKET, Server, print_version, run_rounds, s3_of};
 use crate::workload::{Files, UniformFiles, time};
 
 const ROUNDS: usize = 3;
@@ -89,7 +89,7 @@ impl Setup {
     fn dbfs(sources: &[(UniformFiles, Files)], index: usize) -> Self {
         let mut dbfs =
             Installation::start_with_gateways(Shape { supernodes: 1, clusters: 1, nodes: NODES }, 1, SETTINGS);
-        let (s3, is_coded, is_degraded) = (s3_of(&mut dbfs), index > 0, index == 2);
+        let (s3, is_coded, is_degraded) = (s3_of(&dbfs), index > 0, index == 2);
         s3.wait_until_writable();
         dbfs.run(["heal", "pause"]).ok();
         if is_coded {
@@ -123,7 +123,7 @@ impl Setup {
     }
 
     fn minio(sources: &[(UniformFiles, Files)], is_degraded: bool) -> Self {
-        let s3 = start_s3_peer("minio-4+2");
+        let s3 = Server::start_peer("minio-4+2");
         s3.wait_until_writable();
         let mut total = 0;
         for (UniformFiles { count, size }, files) in sources {

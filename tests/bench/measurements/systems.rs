@@ -15,8 +15,10 @@ use crate::workload::{Files, Timing, UniformFiles};
 pub(crate) const BUCKET: &str = "bench";
 
 /// A running system. Dropping it kills the processes and deletes the data.
+#[derive(Deserialize)]
 pub(crate) struct Server {
-    endpoint: String,
+    /// The addresses for clients.
+    pub(crate) addresses: Vec<String>,
     key_id: String,
     secret: String,
     /// The self-signed certificate of an HTTPS endpoint.
@@ -24,17 +26,33 @@ pub(crate) struct Server {
     /// The URL of a SeaweedFS filer, as `weed filer.copy` takes it.
     pub(crate) filer: Option<String>,
     /// The directory that holds all its files.
+    #[serde(rename = "directory")]
     pub(crate) data: PathBuf,
-    _processes: Box<dyn Any>,
+    #[serde(skip)]
+    _processes: Option<Box<dyn Any>>,
 }
 
 impl Server {
+    /// Starts a peer. `python3 tests/bench/launcher --help` lists the setups.
+    pub(crate) fn start_peer(setup: &str) -> Self {
+        let mut python = Command::new("python3");
+        python.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/bench/launcher")).arg(setup);
+        python.env("TMPDIR", tempfile::env::temp_dir()).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut launcher = Launcher(python.spawn().expect("install Python"));
+        let mut line = String::new();
+        BufReader::new(launcher.0.stdout.take().unwrap()).read_line(&mut line).unwrap();
+        let described = serde_json::from_str(&line).expect("the launcher has started the peer");
+        Self { _processes: Some(Box::new(launcher)), ..described }
+    }
+
     /// `rclone copy`, without its source and destination.
     fn copy_command(&self, transfers: u32) -> Command {
+        let scheme = if self.certificate.is_some() { "https" } else { "http" };
+        let endpoint = format!("{scheme}://{}", self.addresses[0]);
         let mut rclone = Command::new("rclone");
         rclone.env_clear().env("PATH", std::env::var_os("PATH").unwrap()).env("AWS_EC2_METADATA_DISABLED", "true");
         rclone.env("RCLONE_S3_ACCESS_KEY_ID", &self.key_id).env("RCLONE_S3_SECRET_ACCESS_KEY", &self.secret);
-        rclone.args(["--config", "", "--s3-provider", "Other", "--s3-endpoint", &self.endpoint, "--retries", "1"]);
+        rclone.args(["--config", "", "--s3-provider", "Other", "--s3-endpoint", &endpoint, "--retries", "1"]);
         if let Some(certificate) = &self.certificate {
             rclone.arg("--ca-cert").arg(certificate);
         }
@@ -106,9 +124,9 @@ pub(crate) fn start_installation(
 }
 
 pub(crate) fn start_dbfs(program: &Path, shape: Shape) -> Server {
-    let mut installation = start_installation(program, shape, 1, &[]);
-    let server = s3_of(&mut installation);
-    Server { _processes: Box::new(installation), ..server }
+    let installation = start_installation(program, shape, 1, &[]);
+    let server = s3_of(&installation);
+    Server { _processes: Some(Box::new(installation)), ..server }
 }
 
 pub(crate) fn start_dbfs_with_https(program: &Path, shape: Shape) -> Server {
@@ -125,65 +143,22 @@ pub(crate) fn start_dbfs_with_https(program: &Path, shape: Shape) -> Server {
     ];
     program.clone_into(&mut installation.process("gateway-1").program);
     installation.restart("gateway-1", &tls);
-    let server = s3_of(&mut installation);
-    let endpoint = server.endpoint.replace("http://", "https://");
-    Server { endpoint, certificate: Some(certificate), _processes: Box::new(installation), ..server }
+    let server = s3_of(&installation);
+    Server { certificate: Some(certificate), _processes: Some(Box::new(installation)), ..server }
 }
 
 /// The S3 API of the first gateway. The caller keeps the processes.
-pub(crate) fn s3_of(installation: &mut Installation) -> Server {
+pub(crate) fn s3_of(installation: &Installation) -> Server {
     let key = installation.run(["key", "create", "--json"]).ok().json();
     let [key_id, secret] = ["access_key_id", "secret_access_key"].map(|field| key[field].as_str().unwrap().to_owned());
     Server {
-        endpoint: installation.process("gateway-1").s3.clone(),
+        addresses: vec![installation.s3_url(0).replace("http://", "")],
         key_id,
         secret,
         certificate: None,
         filer: None,
         data: installation.data(),
-        _processes: Box::new(()),
-    }
-}
-
-/// Starts a peer with an S3 API. `setup` is the argument of [`Peer::start`].
-pub(crate) fn start_s3_peer(setup: &str) -> Server {
-    let peer = Peer::start(setup);
-    let scheme = if peer.certificate.is_some() { "https" } else { "http" };
-    Server {
-        endpoint: format!("{scheme}://{}", peer.addresses[0]),
-        key_id: peer.key_id,
-        secret: peer.secret,
-        certificate: peer.certificate,
-        filer: peer.filer,
-        data: peer.directory,
-        _processes: Box::new(peer.launcher),
-    }
-}
-
-/// A peer that `tests/bench/launcher` runs. Dropping it kills the processes and deletes the data.
-#[derive(Deserialize)]
-pub(crate) struct Peer {
-    /// The addresses for clients.
-    pub(crate) addresses: Vec<String>,
-    key_id: String,
-    secret: String,
-    certificate: Option<PathBuf>,
-    filer: Option<String>,
-    directory: PathBuf,
-    #[serde(skip)]
-    launcher: Option<Launcher>,
-}
-
-impl Peer {
-    /// `python3 tests/bench/launcher --help` lists the setups.
-    pub(crate) fn start(setup: &str) -> Self {
-        let mut python = Command::new("python3");
-        python.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/bench/launcher")).arg(setup);
-        python.env("TMPDIR", tempfile::env::temp_dir()).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut launcher = Launcher(python.spawn().expect("install Python"));
-        let mut line = String::new();
-        BufReader::new(launcher.0.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        Self { launcher: Some(launcher), ..serde_json::from_str(&line).expect("the launcher has started the peer") }
+        _processes: None,
     }
 }
 

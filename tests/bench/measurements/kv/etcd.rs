@@ -10,10 +10,10 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 use tonic_prost::ProstCodec;
 
-use crate::systems::Peer;
+use crate::systems::Server;
 
 /// Connects to the leader, or to a follower.
-pub(super) async fn connect(cluster: &Peer, to_leader: bool) -> Client {
+pub(super) async fn connect(cluster: &Server, to_leader: bool) -> Client {
     eventually("a leader of etcd", async || {
         for address in &cluster.addresses {
             let endpoint = Endpoint::new(format!("http://{address}")).unwrap();

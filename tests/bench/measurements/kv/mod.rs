@@ -18,7 +18,7 @@ use common::time::Clock;
 use dbfs_tests::{Installation, eventually};
 
 use crate::clients::connect;
-use crate::systems::{Peer, print_version};
+use crate::systems::{Server, print_version};
 use load::{Connection, Figures, Keys, Workload};
 
 /// The numbers of shards and replicas for which [`Part::Unmerged`] is measured.
@@ -87,13 +87,13 @@ pub(crate) async fn compare_with_etcd_and_valkey(options: &Options) {
         .map(|(part, program)| wants(part) && print_version(program, "--version"));
     let mut table = Table::begin(options);
     if versions[0] {
-        let cluster = Peer::start("etcd");
+        let cluster = Server::start_peer("etcd");
         let [to_leader, to_follower] =
             [etcd::connect(&cluster, true).await, etcd::connect(&cluster, false).await].map(Connection::Etcd);
         table.baseline = table.measure_system("etcd", (1, 3), &[to_leader], Some(to_follower)).await;
     }
     if versions[1] {
-        let valkey = Peer::start("valkey");
+        let valkey = Server::start_peer("valkey");
         let connections = resp::connect(&valkey.addresses, None, table.clients_max()).await;
         table.measure_system("Valkey", (1, 1), &resp::for_workload(&connections), None).await;
     }

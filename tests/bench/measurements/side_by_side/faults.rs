@@ -99,9 +99,7 @@ fn victim(installation: &Installation, fault: Fault) -> String {
     match fault {
         Fault::SupernodeLeaderDies => installation.leader_of("names"),
         Fault::ClusterLeaderDies => installation.leader_of("alpha"),
-        Fault::NodeDies | Fault::DiskIsSlow => {
-            if installation.leader_of("alpha") == "alpha-1" { "alpha-2" } else { "alpha-1" }.to_owned()
-        }
+        Fault::NodeDies | Fault::DiskIsSlow => installation.follower_of("alpha"),
     }
 }
 
