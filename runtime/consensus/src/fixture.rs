@@ -8,11 +8,29 @@ use common::random::Random;
 use common::shutdown::Shutdown;
 use common::time::{Clock, ClusterTime};
 use openraft::entry::RaftEntry;
+use rusqlite::Transaction;
 
 use crate::engine::{Entry, LogId, Payload, leader};
+use crate::machine::{CommandContext, Machine};
 use crate::schema::{Kind, Tick, encode_entry};
 use crate::settings::{Limits, Settings, Timings};
 use crate::status::MemberRecord;
+
+#[derive(Default)]
+pub(crate) struct NoTables;
+
+impl Machine for NoTables {
+    type Command = ();
+    type Reply = ();
+
+    fn create(&self, _: &Transaction<'_>) -> rusqlite::Result<()> {
+        Ok(())
+    }
+
+    fn apply(&mut self, _: &Transaction<'_>, _: &CommandContext, (): ()) -> rusqlite::Result<()> {
+        Ok(())
+    }
+}
 
 /// Settings of a single member without peers.
 pub(crate) fn settings(directory: &Path) -> Settings {

@@ -138,7 +138,7 @@ impl<M: Machine> Group<M> {
             state: Arc::clone(&started.state.shared),
             timekeeper: Arc::clone(&started.timekeeper),
             identity: started.peers.identity.clone(),
-            health: started.health.clone(),
+            health: started.state.shared.health.clone(),
             liveness: Arc::clone(&started.peers.liveness),
             timings: settings.timings,
             departures: Mutex::default(),
@@ -275,7 +275,7 @@ impl<M: Machine> Group<M> {
         let proposal = Proposal { epoch, body: command.encode_to_vec().into(), reply };
         self.inner.proposals.try_send(proposal).map_err(|refused| match refused {
             mpsc::error::TrySendError::Full(_) => Error::Busy,
-            mpsc::error::TrySendError::Closed(_) => self.stopped_error(),
+            mpsc::error::TrySendError::Closed(_) => self.inner.state.shared.health.stopped_error(),
         })?;
         // An error means that the member stopped while the command was queued or in the log.
         outcome.await.map_err(|_| Error::OutcomeUnknown)?
@@ -337,11 +337,6 @@ impl<M: Machine> Group<M> {
             return Ok(());
         }
         Err(Error::Level { needed, level })
-    }
-
-    fn stopped_error(&self) -> Error {
-        let health = &self.inner.proposer.member_view.health;
-        health.check().err().unwrap_or(Error::Closed)
     }
 
     /// Returns [`Error::Retired`] if this member has failed because the group has retired it.

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use crate::error::Error;
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct Health {
     failure: Arc<watch::Sender<Option<String>>>,
     /// The id of this member, once it has learned that it was retired.
@@ -15,10 +15,6 @@ pub(crate) struct Health {
 }
 
 impl Health {
-    pub(crate) fn new() -> Self {
-        Self { failure: Arc::new(watch::Sender::new(None)), retired: Arc::default() }
-    }
-
     /// Marks the member as failed. The group then shuts it down.
     pub(crate) fn fail(&self, reason: impl std::fmt::Display) {
         self.failure.send_if_modified(|current| {
@@ -51,6 +47,11 @@ impl Health {
             Some(reason) => Err(Error::fatal(reason)),
             None => Ok(()),
         }
+    }
+
+    /// The error for a request that the member has dropped because it stops.
+    pub(crate) fn stopped_error(&self) -> Error {
+        self.check().err().unwrap_or(Error::Closed)
     }
 
     /// Resolves when the member has failed.

@@ -72,7 +72,7 @@ impl<M: Machine> Group<M> {
         let limit = self.inner.settings.timings.read_timeout + self.delay_allowance();
         match self.inner.settings.clock.timeout(limit, applied).await {
             Some(Ok(_)) => {}
-            Some(Err(_)) => return Err(self.stopped_error()),
+            Some(Err(_)) => return Err(self.inner.state.shared.health.stopped_error()),
             None => return Err(Error::retry("this member lags behind")),
         }
         self.check_floor()

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use common::encryption::Cipher;
 use common::ids::ClusterId;
@@ -13,63 +13,29 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage, RaftStateMachine};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{RaftLogReader, StorageError};
-use rusqlite::Transaction;
 
 use super::LogStore;
 use super::rows::Rows;
 use super::writer::WAL_TRANSACTIONS_MAX;
 use crate::engine::{Entry, Types, Vote};
-use crate::fixture::{id, settings, tick};
+use crate::fixture::{NoTables, id, settings, tick};
 use crate::health::Health;
-use crate::machine::{CommandContext, Machine};
 use crate::schema::{LOG_FORMAT, Owner};
 use crate::state::StateMachine;
 
-struct NoopMachine;
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Empty {}
-
-impl Machine for NoopMachine {
-    type Command = Empty;
-    type Reply = Empty;
-    fn create(&self, _: &Transaction<'_>) -> rusqlite::Result<()> {
-        Ok(())
-    }
-    fn apply(&mut self, _: &Transaction<'_>, _: &CommandContext, _: Empty) -> rusqlite::Result<Empty> {
-        Ok(Empty {})
-    }
-}
-
-struct Stores {
-    log: LogStore,
-    state: StateMachine,
-    durable: Arc<AtomicU64>,
-    health: Health,
-}
-
-fn open(directory: &Path, create: bool, cache_bytes: usize) -> io::Result<Stores> {
-    let (durable, health) = (Arc::new(AtomicU64::new(0)), Health::new());
-    let state = StateMachine::open(
-        (directory, &Cipher::NONE),
-        ClusterId::new([1; 16]),
-        NoopMachine,
-        create,
-        &settings(directory),
-        Arc::clone(&durable),
-        health.clone(),
-    )?;
+fn open(directory: &Path, create: bool, cache_bytes: usize) -> io::Result<(LogStore, StateMachine)> {
+    let state = StateMachine::open(&settings(directory), &Cipher::NONE, ClusterId::new([1; 16]), NoTables, create)?;
+    let durable = Arc::clone(&state.shared.durable);
+    let health = state.shared.health.clone();
     let path = log_path(directory);
-    let log = LogStore::open(
-        (&path, &Cipher::NONE),
-        owner(),
-        create,
-        cache_bytes,
-        Arc::clone(&durable),
-        health.clone(),
-        Clock::real(),
-    )?;
-    Ok(Stores { log, state, durable, health })
+    let log = LogStore::open((&path, &Cipher::NONE), owner(), create, cache_bytes, durable, health, Clock::real())?;
+    Ok((log, state))
+}
+
+/// Opens an existing log without its state machine.
+fn open_log(directory: &Path, owner: Owner) -> io::Result<LogStore> {
+    let path = log_path(directory);
+    LogStore::open((&path, &Cipher::NONE), owner, false, 0, Arc::default(), Health::default(), Clock::real())
 }
 
 fn owner() -> Owner {
@@ -94,10 +60,10 @@ struct Builder {
 impl StoreBuilder<Types, LogStore, StateMachine, tempfile::TempDir> for Builder {
     async fn build(&self) -> Result<(tempfile::TempDir, LogStore, StateMachine), StorageError<Types>> {
         let directory = tempfile::tempdir().unwrap();
-        let stores = open(directory.path(), true, self.cache_bytes).unwrap();
+        let (log, state) = open(directory.path(), true, self.cache_bytes).unwrap();
         // The suite purges entries that it never applied.
-        stores.durable.store(u64::MAX, Ordering::SeqCst);
-        Ok((directory, stores.log, stores.state))
+        state.shared.durable.store(u64::MAX, Ordering::SeqCst);
+        Ok((directory, log, state))
     }
 }
 
@@ -111,8 +77,7 @@ async fn both_stores_conform() {
 #[tokio::test]
 async fn entries_are_read_before_they_are_durable_and_after_a_restart() {
     let directory = tempfile::tempdir().unwrap();
-    let stores = open(directory.path(), true, 300).unwrap();
-    let mut log = stores.log;
+    let (mut log, state) = open(directory.path(), true, 300).unwrap();
     assert!(log.is_pristine());
     for index in 0..500 {
         log.append([tick(1, index)], IOFlushed::noop()).await.unwrap();
@@ -127,9 +92,9 @@ async fn entries_are_read_before_they_are_durable_and_after_a_restart() {
     assert_eq!(some.first(), all.get(10));
     assert!(!some.is_empty());
     log.close().await;
-    stores.state.close().await;
+    state.close().await;
     drop(log);
-    let mut log = open(directory.path(), false, 300).unwrap().log;
+    let (mut log, _) = open(directory.path(), false, 300).unwrap();
     assert_eq!(log.try_get_log_entries(..).await.unwrap(), all);
     assert_eq!(log.read_vote().await.unwrap(), Some(Vote::new_committed(1, 1)));
     assert_eq!(log.read_committed().await.unwrap(), Some(id(1, 400)));
@@ -139,7 +104,7 @@ async fn entries_are_read_before_they_are_durable_and_after_a_restart() {
 #[tokio::test]
 async fn truncated_entries_are_replaced_and_stay_readable() {
     let directory = tempfile::tempdir().unwrap();
-    let mut log = open(directory.path(), true, 0).unwrap().log;
+    let (mut log, _) = open(directory.path(), true, 0).unwrap();
     append(&mut log, (0..50).map(|index| tick(1, index))).await;
     log.truncate_after(Some(id(1, 20))).await.unwrap();
     for index in 21..40 {
@@ -154,13 +119,12 @@ async fn truncated_entries_are_replaced_and_stay_readable() {
 #[tokio::test]
 async fn entries_are_purged_only_once_the_state_machine_is_durable() {
     let directory = tempfile::tempdir().unwrap();
-    let stores = open(directory.path(), true, 0).unwrap();
-    let mut log = stores.log;
+    let (mut log, state) = open(directory.path(), true, 0).unwrap();
     append(&mut log, (0..50).map(|index| tick(1, index))).await;
-    stores.durable.store(30, Ordering::SeqCst);
+    state.shared.durable.store(30, Ordering::SeqCst);
     log.purge(id(1, 30)).await.unwrap();
     assert!(log.purge(id(1, 31)).await.is_err());
-    assert!(stores.health.reason().unwrap().contains("durable up to 30"));
+    assert!(state.shared.health.reason().unwrap().contains("durable up to 30"));
 }
 
 /// The log as a power cut would leave it now, provided that every commit is fsynced.
@@ -169,15 +133,14 @@ fn power_cut(directory: &Path) -> (tempfile::TempDir, LogStore) {
     for name in ["log.db", "log.db-wal"] {
         std::fs::copy(directory.join(name), image.path().join(name)).unwrap();
     }
-    let path = log_path(image.path());
-    let log = LogStore::open((&path, &Cipher::NONE), owner(), false, 0, Arc::default(), Health::new(), Clock::real());
-    (image, log.unwrap())
+    let log = open_log(image.path(), owner()).unwrap();
+    (image, log)
 }
 
 #[tokio::test]
 async fn acknowledged_writes_survive_a_power_cut() {
     let directory = tempfile::tempdir().unwrap();
-    let mut log = open(directory.path(), true, 0).unwrap().log;
+    let (mut log, _) = open(directory.path(), true, 0).unwrap();
     for round in 0..10 {
         // Keeps the writer busy.
         log.append([tick(round, 2 * round)], IOFlushed::noop()).await.unwrap();
@@ -201,7 +164,7 @@ async fn acknowledged_writes_survive_a_power_cut() {
 #[tokio::test]
 async fn small_appends_reuse_the_wal_and_survive_a_power_cut() {
     let directory = tempfile::tempdir().unwrap();
-    let mut log = open(directory.path(), true, 0).unwrap().log;
+    let (mut log, _) = open(directory.path(), true, 0).unwrap();
     let wal = directory.path().join("log.db-wal");
     let wal_bytes = || std::fs::metadata(&wal).unwrap().len();
     let lap = u64::from(WAL_TRANSACTIONS_MAX);
@@ -228,7 +191,7 @@ async fn small_appends_reuse_the_wal_and_survive_a_power_cut() {
 #[tokio::test]
 async fn commit_index_is_stored_with_a_later_append() {
     let directory = tempfile::tempdir().unwrap();
-    let mut log = open(directory.path(), true, 0).unwrap().log;
+    let (mut log, _) = open(directory.path(), true, 0).unwrap();
     append(&mut log, (0..=300).map(|index| tick(1, index))).await;
     log.save_committed(Some(id(1, 300))).await.unwrap();
     assert_eq!(power_cut(directory.path()).1.committed(), None);
@@ -240,14 +203,13 @@ async fn commit_index_is_stored_with_a_later_append() {
 #[tokio::test]
 async fn after_a_write_that_failed_nothing_more_is_written() {
     let directory = tempfile::tempdir().unwrap();
-    let stores = open(directory.path(), true, 0).unwrap();
-    let mut log = stores.log;
+    let (mut log, state) = open(directory.path(), true, 0).unwrap();
     append(&mut log, [tick(1, 0)]).await;
     let flags = rusqlite::OpenFlags::SQLITE_OPEN_READ_WRITE;
     let file = crate::vfs::open(&log_path(directory.path()), &Cipher::NONE, flags).unwrap();
     file.execute_batch("ALTER TABLE meta RENAME TO gone").unwrap();
     assert!(log.save_vote(&Vote::new(2, 1)).await.is_err());
-    assert!(stores.health.reason().unwrap().contains("cannot be written"));
+    assert!(state.shared.health.reason().unwrap().contains("cannot be written"));
     // Remove the cause of the failure. The log must still refuse writes, because it may have lost earlier ones.
     file.execute_batch("ALTER TABLE gone RENAME TO meta").unwrap();
     assert!(log.save_vote(&Vote::new(3, 1)).await.is_err());
@@ -257,17 +219,16 @@ async fn after_a_write_that_failed_nothing_more_is_written() {
 #[tokio::test]
 async fn corrupt_or_missing_log_entry_fails_the_read() {
     let directory = tempfile::tempdir().unwrap();
-    let stores = open(directory.path(), true, 0).unwrap();
-    let mut log = stores.log;
+    let (mut log, state) = open(directory.path(), true, 0).unwrap();
     append(&mut log, (0..20).map(|index| tick(1, index))).await;
     log.close().await;
-    stores.state.close().await;
+    state.close().await;
     let flags = rusqlite::OpenFlags::SQLITE_OPEN_READ_WRITE;
     let file = crate::vfs::open(&log_path(directory.path()), &Cipher::NONE, flags).unwrap();
     file.execute("UPDATE log SET term = 2 WHERE idx = 7", []).unwrap();
     file.execute("DELETE FROM log WHERE idx = 12", []).unwrap();
     drop(file);
-    let mut log = open(directory.path(), false, 0).unwrap().log;
+    let (mut log, _) = open(directory.path(), false, 0).unwrap();
     assert_eq!(log.try_get_log_entries(0..7).await.unwrap().len(), 7);
     let rotten = log.try_get_log_entries(5..9).await.unwrap_err();
     assert!(rotten.to_string().contains("entry 7 fails"), "{rotten}");
@@ -278,15 +239,10 @@ async fn corrupt_or_missing_log_entry_fails_the_read() {
 #[tokio::test]
 async fn stores_of_another_owner_are_refused() {
     let directory = tempfile::tempdir().unwrap();
-    let stores = open(directory.path(), true, 0).unwrap();
-    stores.log.close().await;
-    stores.state.close().await;
-    let path = log_path(directory.path());
-    let refusal = |owner: Owner| {
-        let opened =
-            LogStore::open((&path, &Cipher::NONE), owner, false, 0, Arc::default(), Health::new(), Clock::real());
-        opened.err().unwrap().to_string()
-    };
+    let (log, state) = open(directory.path(), true, 0).unwrap();
+    log.close().await;
+    state.close().await;
+    let refusal = |owner: Owner| open_log(directory.path(), owner).err().unwrap().to_string();
     let of_group = Owner { cluster: vec![2; 16].into(), ..owner() };
     let of_node = Owner { node: 2, ..owner() };
     assert!(refusal(of_group).contains("another member"));
@@ -296,17 +252,10 @@ async fn stores_of_another_owner_are_refused() {
     drop(connection);
     let refused = Rows::open(&directory.path().join("newer.db"), &Cipher::NONE, &owner(), false);
     assert!(refused.err().unwrap().to_string().contains("this build reads up to"));
-    let refused = StateMachine::open(
-        (directory.path(), &Cipher::NONE),
-        ClusterId::new([2; 16]),
-        NoopMachine,
-        false,
-        &settings(directory.path()),
-        Arc::default(),
-        Health::new(),
-    );
+    let refused =
+        StateMachine::open(&settings(directory.path()), &Cipher::NONE, ClusterId::new([2; 16]), NoTables, false);
     assert!(refused.err().unwrap().to_string().contains("another group"));
-    let mut state = open(directory.path(), false, 0).unwrap().state;
+    let (_, mut state) = open(directory.path(), false, 0).unwrap();
     assert_eq!(state.applied_state().await.unwrap().0, None);
     std::fs::remove_file(directory.path().join("state-1.db")).unwrap();
     let refused = open(directory.path(), false, 0).err().unwrap();
@@ -316,7 +265,7 @@ async fn stores_of_another_owner_are_refused() {
 #[tokio::test]
 async fn end_mark_tracks_the_log_and_is_never_ahead_of_it() {
     let directory = tempfile::tempdir().unwrap();
-    let Stores { mut log, durable, .. } = open(directory.path(), true, 1 << 20).unwrap();
+    let (mut log, state) = open(directory.path(), true, 1 << 20).unwrap();
     let mark = || super::end_mark::read(&log_path(directory.path())).map(|end| (end.vote_term, end.last)).unwrap();
     log.save_vote(&Vote::new_committed(2, 1)).await.unwrap();
     append(&mut log, (0..9).map(|index| tick(2, index))).await;
@@ -325,7 +274,7 @@ async fn end_mark_tracks_the_log_and_is_never_ahead_of_it() {
     assert!(mark() <= (2, (2, 4)));
     append(&mut log, [tick(3, 5)]).await;
     assert_eq!(mark(), (2, (3, 5)));
-    durable.store(20, std::sync::atomic::Ordering::SeqCst);
+    state.shared.durable.store(20, Ordering::SeqCst);
     log.purge(id(2, 20)).await.unwrap();
     assert!(mark() <= (2, (2, 20)));
 }

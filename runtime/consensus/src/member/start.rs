@@ -21,7 +21,6 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use common::ids::{ClusterId, JoinNonce, NodeId};
@@ -34,7 +33,6 @@ use tonic::{Code, Request};
 
 use crate::cluster_time::Timekeeper;
 use crate::error::Error;
-use crate::health::Health;
 use crate::liveness::Liveness;
 use crate::log::LogStore;
 use crate::machine::{FeatureLevel, Machine};
@@ -74,7 +72,6 @@ pub(crate) struct StartedMember {
     pub(crate) gate: MessageFilter,
     pub(crate) own_key: Arc<OwnKey>,
     pub(crate) timekeeper: Arc<Timekeeper>,
-    pub(crate) health: Health,
     /// The nonce with which this member joined or founded the group.
     pub(crate) nonce: Bytes,
     /// The log index of its join.
@@ -84,14 +81,13 @@ pub(crate) struct StartedMember {
 
 pub(crate) async fn start<M: Machine>(settings: &Settings, machine: M) -> Result<StartedMember, Error> {
     let identified = identify(settings, M::FLOOR).await?;
-    let health = Health::new();
     let known = KnownFormats {
         read_command: |body| schema::decode_command::<M::Command>(body).map(drop),
         level: machine.level(),
     };
-    let (state, log) = open_stores(settings, machine, &identified, &health)?;
+    let (state, log) = open_stores(settings, machine, &identified)?;
     let history = Arc::new(HistoryCheck::new(log.clone(), Arc::clone(&state.shared), M::HISTORY_LEVEL));
-    run(settings, identified, health, state, log, known, history).await
+    run(settings, identified, state, log, known, history).await
 }
 
 /// A member before its stores are open.
@@ -324,7 +320,6 @@ async fn request_join(
 fn run(
     settings: &Settings,
     identified: IdentifiedMember,
-    health: Health,
     state: StateMachine,
     log: LogStore,
     known: KnownFormats,
@@ -404,7 +399,7 @@ fn run(
             transfer,
             probation,
             entries: Arc::new(EntryCheck::new(known, Arc::clone(&timekeeper))),
-            health: health.clone(),
+            health: state.shared.health.clone(),
         };
         Ok(StartedMember {
             directory,
@@ -416,7 +411,6 @@ fn run(
             gate,
             own_key,
             timekeeper,
-            health,
             nonce,
             elects_after: identity.elects_after,
             space,
@@ -434,31 +428,20 @@ fn open_stores<M: Machine>(
     settings: &Settings,
     machine: M,
     identified: &IdentifiedMember,
-    health: &Health,
 ) -> Result<(StateMachine, LogStore), Error> {
     let IdentifiedMember { directory, identity, .. } = identified;
     let refuse = |error: std::io::Error| directory.fail_start(error);
     let cluster = cluster_of(directory, identity)?;
     let create = identity.stage() != Stage::Member;
-    let durable = Arc::new(AtomicU64::new(0));
-    let state = StateMachine::open(
-        (directory.path(), directory.cipher()),
-        cluster,
-        machine,
-        create,
-        settings,
-        Arc::clone(&durable),
-        health.clone(),
-    )
-    .map_err(refuse)?;
+    let state = StateMachine::open(settings, directory.cipher(), cluster, machine, create).map_err(refuse)?;
     let owner = Owner { format: LOG_FORMAT, cluster: identity.cluster.clone(), node: identity.node };
     let log = LogStore::open(
         (&directory.log_path(), directory.cipher()),
         owner,
         create,
         settings.limits.log_cache_bytes,
-        durable,
-        health.clone(),
+        Arc::clone(&state.shared.durable),
+        state.shared.health.clone(),
         settings.clock.clone(),
     )
     .map_err(refuse)?;

@@ -101,9 +101,6 @@ impl LogProposer {
         if !matches!(fatal, Fatal::Stopped) {
             self.member_view.health.fail(fatal);
         }
-        match self.member_view.health.check() {
-            Err(error) => error,
-            Ok(()) => Error::Closed,
-        }
+        self.member_view.health.stopped_error()
     }
 }

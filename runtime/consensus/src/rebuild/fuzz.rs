@@ -9,38 +9,21 @@ use common::encryption::{Cipher, DataKey};
 use common::ids::ClusterId;
 use dbfs_tests::fuzz::{Target, run};
 use prost::Message;
-use rusqlite::Transaction;
 use tempfile::TempDir;
 
 use super::staging::{Source, stage};
 use crate::backup_file::BackupFile;
 use crate::copied::StateCopy;
-use crate::machine::{CommandContext, Machine};
+use crate::fixture::{self, NoTables};
 use crate::member::data_dir::DataDir;
 use crate::schema::{self, LogId, Membership, Position, Record, Voters};
 use crate::settings::Settings;
+use crate::sqlite;
 use crate::state::Files;
 use crate::timeline::Timeline;
 use crate::vfs::{PAGE_BYTES, write_checksum};
-use crate::{fixture, sqlite};
 
 const GROUP: ClusterId = ClusterId::new([7; 16]);
-
-#[derive(Default)]
-struct NoTables;
-
-impl Machine for NoTables {
-    type Command = ();
-    type Reply = ();
-
-    fn create(&self, _: &Transaction<'_>) -> rusqlite::Result<()> {
-        Ok(())
-    }
-
-    fn apply(&mut self, _: &Transaction<'_>, _: &CommandContext, (): ()) -> rusqlite::Result<()> {
-        Ok(())
-    }
-}
 
 fn position(term: u64, cluster_time: u64) -> Position {
     let (cluster, applied) = (GROUP.bytes().to_vec().into(), Some(LogId { term, index: 5 }));

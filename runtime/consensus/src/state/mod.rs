@@ -35,9 +35,8 @@ mod writer_lane;
 mod tests;
 
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use common::encryption::Cipher;
@@ -97,22 +96,21 @@ pub(crate) struct StateMachine {
 }
 
 impl StateMachine {
-    /// Opens the state machine in `directory` and fsyncs it, so that it is durable up to its position.
+    /// Opens the state machine in `settings.directory` and fsyncs it, so that it is durable up to its position.
     pub(crate) fn open<M: Machine>(
-        (directory, cipher): (&Path, &Cipher),
+        settings: &Settings,
+        cipher: &Cipher,
         cluster: ClusterId,
         machine: M,
         create: bool,
-        settings: &Settings,
-        durable: Arc<AtomicU64>,
-        health: Health,
     ) -> io::Result<Self> {
-        let files = Files::open(directory, cipher, create)?;
+        let files = Files::open(&settings.directory, cipher, create)?;
         let writer = open_state_writer(&files.current(), cipher, settings.limits.state_cache_bytes)?;
         let applier = Applier::open(machine, writer, cluster, create)?;
         files.sync_current()?;
         let (applied, members) = applier.position_and_members()?;
-        durable.store(applied.index().get(), Ordering::SeqCst);
+        let durable = Arc::new(AtomicU64::new(applied.index().get()));
+        let health = Health::default();
         let (jobs, waiting) = mpsc::channel(JOBS_WAITING_MAX);
         let to_ask = jobs.downgrade();
         let runner = QueryRunner::new(settings, health.clone());
@@ -146,7 +144,6 @@ impl StateMachine {
             health,
             transfers: Transfers::default(),
             events: Events::default(),
-            reserve_bytes: settings.limits.disk_reserve_bytes,
         });
         applier.spawn(waiting, Arc::clone(&shared))?;
         task::spawn(run_commit_timer(shared.opened.subscribe(), jobs.downgrade(), settings.clock.clone()));
@@ -178,7 +175,7 @@ impl StateMachine {
         let shared = Arc::clone(&self.shared);
         let pinned = blocking(move || {
             let _held = shared.files.hold();
-            snapshot::pin(&shared.files, shared.reserve_bytes)
+            snapshot::pin(&shared.files, shared.limits.disk_reserve_bytes)
         });
         let pinned = pinned.await?;
         self.shared.make_durable().await?;
@@ -278,10 +275,7 @@ impl RaftSnapshotBuilder<Types> for StateMachine {
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf> {
         Ok(match self.pin().await? {
             Some(outgoing) => Snapshot { meta: outgoing.meta.clone(), snapshot: SnapshotFile::Outgoing(outgoing) },
-            None => Snapshot {
-                meta: SnapshotMeta { last_log_id: None, last_membership: StoredMembership::default() },
-                snapshot: SnapshotFile::Nothing,
-            },
+            None => Snapshot { meta: SnapshotMeta::default(), snapshot: SnapshotFile::Nothing },
         })
     }
 }

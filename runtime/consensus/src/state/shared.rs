@@ -47,7 +47,7 @@ pub(crate) struct Shared {
     /// The length of the WAL after the last commit.
     pub(crate) wal_bytes: AtomicU64,
     pub(crate) free_pages: FreePages,
-    pub(super) limits: Limits,
+    pub(crate) limits: Limits,
     /// See [`crate::Machine::FLOOR`].
     pub(crate) floor: FeatureLevel,
     /// The committed members, by id.
@@ -65,8 +65,6 @@ pub(crate) struct Shared {
     pub(crate) health: Health,
     pub(crate) transfers: Transfers,
     pub(crate) events: Events,
-    /// Bytes of disk space that snapshots must leave free.
-    pub(crate) reserve_bytes: u64,
 }
 
 /// The position of the state machine.
@@ -135,7 +133,7 @@ impl Shared {
             {
                 return self.runner.submit(query, |query| drop(room.send(Job::Query { query, slot }))).await;
             }
-            self.flush_applied().await.map_err(|_| self.health.check().err().unwrap_or(Error::Closed))?;
+            self.flush_applied().await.map_err(|_| self.health.stopped_error())?;
         }
         self.health.check()?;
         self.readers.run(kind, query).await

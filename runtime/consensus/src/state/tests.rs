@@ -3,12 +3,13 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use common::encryption::Cipher;
 use common::ids::{ClusterId, Digest};
 use openraft::storage::RaftStateMachine;
 use parking_lot::Mutex;
+use prost::Message;
 use prost::bytes::Bytes;
 use rusqlite::Transaction;
 
@@ -17,18 +18,11 @@ use super::snapshot_file::SnapshotFile;
 use super::{StateMachine, meta, meta_to_schema, snapshot, tables};
 use crate::engine::{Entry, SnapshotMeta};
 use crate::fixture::{entry, id, settings, tick};
-use crate::health::Health;
 use crate::machine::{CommandContext, FeatureLevel, Machine};
 use crate::schema::{self, Announce, Command, Commands, Kind, LeaderStarted, RaiseLevel, Record};
 use crate::sqlite::{self, Sync};
 
 const OURS: ClusterId = ClusterId::new([1; 16]);
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Word {
-    #[prost(string, tag = "1")]
-    text: String,
-}
 
 /// Records the commands that it applies. It supports feature level 2.
 #[derive(Clone, Default)]
@@ -41,8 +35,8 @@ struct RecordingMachine {
 }
 
 impl Machine for RecordingMachine {
-    type Command = Word;
-    type Reply = Word;
+    type Command = String;
+    type Reply = ();
 
     fn level(&self) -> FeatureLevel {
         FeatureLevel::new(2)
@@ -59,10 +53,10 @@ impl Machine for RecordingMachine {
         }
     }
 
-    fn apply(&mut self, tx: &Transaction<'_>, at: &CommandContext, command: Word) -> rusqlite::Result<Word> {
+    fn apply(&mut self, tx: &Transaction<'_>, at: &CommandContext, command: String) -> rusqlite::Result<()> {
         self.levels.lock().push(tables::level_of_tables(tx)?.get());
-        self.seen.lock().push((command.text.clone(), *at));
-        Ok(command)
+        self.seen.lock().push((command, *at));
+        Ok(())
     }
 }
 
@@ -70,35 +64,17 @@ struct Bench {
     directory: tempfile::TempDir,
     state: StateMachine,
     machine: RecordingMachine,
-    durable: Arc<AtomicU64>,
-    health: Health,
 }
 
-fn open(
-    directory: &Path,
-    cluster: ClusterId,
-    machine: &RecordingMachine,
-) -> io::Result<(StateMachine, Arc<AtomicU64>, Health)> {
-    let (durable, health) = (Arc::new(AtomicU64::new(0)), Health::new());
-    let create = !directory.join("state.current").exists();
-    let settings = settings(directory);
-    let state = StateMachine::open(
-        (directory, &Cipher::NONE),
-        cluster,
-        machine.clone(),
-        create,
-        &settings,
-        Arc::clone(&durable),
-        health.clone(),
-    )?;
-    Ok((state, durable, health))
+fn open(directory: &Path, cluster: ClusterId, machine: &RecordingMachine, create: bool) -> io::Result<StateMachine> {
+    StateMachine::open(&settings(directory), &Cipher::NONE, cluster, machine.clone(), create)
 }
 
 impl Bench {
     fn new(cluster: ClusterId) -> Self {
         let (directory, machine) = (tempfile::tempdir().unwrap(), RecordingMachine::default());
-        let (state, durable, health) = open(directory.path(), cluster, &machine).unwrap();
-        Self { directory, state, machine, durable, health }
+        let state = open(directory.path(), cluster, &machine, true).unwrap();
+        Self { directory, state, machine }
     }
 
     async fn apply(&mut self, entries: impl IntoIterator<Item = Entry>) {
@@ -118,15 +94,17 @@ impl Bench {
         self.state.shared.position.borrow().index().get()
     }
 
+    fn durable(&self) -> u64 {
+        self.state.shared.durable.load(Ordering::SeqCst)
+    }
+
     fn level(&self) -> u32 {
         self.state.shared.position.borrow().level.get()
     }
 }
 
 fn command(epoch: Option<u64>, text: &str) -> Command {
-    use prost::Message;
-    let word = Word { text: text.to_owned() };
-    Command { epoch, body: Bytes::from(word.encode_to_vec()) }
+    Command { epoch, body: text.to_owned().encode_to_vec().into() }
 }
 
 #[tokio::test]
@@ -248,12 +226,12 @@ async fn invalid_snapshot_replaces_nothing() {
         refuses.store(why == another_build, Ordering::SeqCst);
         let refused = bench.state.install_snapshot(&meta, SnapshotFile::Received(received)).await;
         assert!(refused.unwrap_err().to_string().contains(why), "{why}");
-        assert!(bench.health.reason().is_some(), "the member fails: {why}");
+        assert!(bench.state.shared.health.reason().is_some(), "the member fails: {why}");
         bench.state.close().await;
-        let again = open(bench.directory.path(), OURS, &bench.machine);
+        let again = open(bench.directory.path(), OURS, &bench.machine, false);
         assert_eq!(again.is_err(), why == another_build, "startup also refuses another build's tables");
         refuses.store(false, Ordering::SeqCst);
-        let (state, ..) = open(bench.directory.path(), OURS, &bench.machine).unwrap();
+        let state = open(bench.directory.path(), OURS, &bench.machine, false).unwrap();
         assert_eq!(state.shared.position.borrow().index().get(), 2, "{why}");
     }
     // The unchanged snapshot is installed.
@@ -263,7 +241,7 @@ async fn invalid_snapshot_replaces_nothing() {
     std::fs::copy(file.path(), received.path()).unwrap();
     let installing = bench.state.install_snapshot(&meta, SnapshotFile::Received(received));
     installing.await.unwrap();
-    assert_eq!((bench.applied(), bench.durable.load(Ordering::SeqCst)), (5, 5));
+    assert_eq!((bench.applied(), bench.durable()), (5, 5));
 }
 
 /// The number of snapshot copies in the directory of `bench`.
@@ -312,7 +290,7 @@ async fn the_current_snapshot_is_durable() {
     bench.apply((1..=3).map(|index| tick(1, index))).await;
     let snapshot = bench.state.get_current_snapshot().await.unwrap().unwrap();
     assert_eq!(snapshot.meta.last_log_id.unwrap().index(), 3);
-    assert_eq!(bench.durable.load(Ordering::SeqCst), 3);
+    assert_eq!(bench.durable(), 3);
 }
 
 /// Replaces each file in turn with one that cannot be synced. If `make_durable` still succeeds, it has skipped that
@@ -323,15 +301,15 @@ async fn state_is_durable_only_after_database_and_wal_are_synced() {
         let mut bench = Bench::new(OURS);
         bench.apply((1..=3).map(|index| tick(1, index))).await;
         bench.state.shared.make_durable().await.unwrap();
-        assert_eq!(bench.durable.load(Ordering::SeqCst), 3);
+        assert_eq!(bench.durable(), 3);
         bench.apply([tick(1, 4)]).await;
         bench.state.shared.flush_applied().await.unwrap();
         let path = bench.directory.path().join(name);
         std::fs::remove_file(&path).unwrap();
         std::os::unix::fs::symlink("/dev/null", &path).unwrap();
         assert!(bench.state.shared.make_durable().await.is_err(), "{name}");
-        assert_eq!(bench.durable.load(Ordering::SeqCst), 3, "{name}");
-        assert!(bench.health.reason().unwrap().contains("cannot be synced"), "{name}");
+        assert_eq!(bench.durable(), 3, "{name}");
+        assert!(bench.state.shared.health.reason().unwrap().contains("cannot be synced"), "{name}");
     }
 }
 
@@ -340,16 +318,7 @@ async fn missing_state_pointer_file_fails_the_open() {
     let bench = Bench::new(OURS);
     bench.state.close().await;
     std::fs::remove_file(bench.directory.path().join("state.current")).unwrap();
-    let settings = settings(bench.directory.path());
-    let opened = StateMachine::open(
-        (bench.directory.path(), &Cipher::NONE),
-        OURS,
-        RecordingMachine::default(),
-        false,
-        &settings,
-        Arc::default(),
-        Health::new(),
-    );
+    let opened = open(bench.directory.path(), OURS, &bench.machine, false);
     let refused = opened.err().unwrap().to_string();
     assert!(refused.contains("state.current is missing"), "{refused}");
 }

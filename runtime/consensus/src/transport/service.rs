@@ -243,7 +243,8 @@ impl RaftRpc for RaftService {
         let Ok(_receiving) = self.receiving.try_acquire() else {
             return Err(Status::unavailable("another snapshot is being received"));
         };
-        let received = receiving::receive(&self.state.files, self.state.reserve_bytes, &header, parts).await;
+        let received =
+            receiving::receive(&self.state.files, self.state.limits.disk_reserve_bytes, &header, parts).await;
         let received = received.map_err(|error| {
             tracing::warn!(%error, "could not receive a snapshot");
             Status::unavailable(error.to_string())

@@ -10,7 +10,6 @@ use rusqlite::Transaction;
 use super::*;
 use crate::error::Error;
 use crate::fixture::{entry, id, settings};
-use crate::health::Health;
 use crate::machine::{CommandContext, Machine};
 use crate::schema::{Command, Commands, Kind};
 use crate::settings::Settings;
@@ -53,9 +52,7 @@ impl Bench {
         let time = ManualTime::default();
         let mut settings = Settings { clock: time.clock(), ..settings(directory.path()) };
         settings.timings.query_timeout = SLOW_QUERY / 2;
-        let place = (directory.path(), &Cipher::NONE);
-        let cluster = ClusterId::new([1; 16]);
-        let state = StateMachine::open(place, cluster, AddRow, true, &settings, Arc::default(), Health::new());
+        let state = StateMachine::open(&settings, &Cipher::NONE, ClusterId::new([1; 16]), AddRow, true);
         let mut bench = Self { _directory: directory, time, state: state.unwrap() };
         bench.apply(1).await;
         bench
