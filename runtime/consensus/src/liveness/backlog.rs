@@ -29,11 +29,8 @@ pub(super) struct CommitHistory {
 impl CommitHistory {
     pub(super) fn record(&mut self, committed: u64, now: Instant, due_after: Duration) {
         self.recent.push_back((now, committed));
-        while let Some((at, index)) = self.recent.front().copied()
-            && now.since(at) >= due_after
-        {
+        while let Some((_, index)) = self.recent.pop_front_if(|(at, _)| now.since(*at) >= due_after) {
             self.due = index;
-            self.recent.pop_front();
         }
     }
 

@@ -160,14 +160,10 @@ impl View {
     }
 
     pub(super) fn evict(&mut self, bytes_max: usize) {
-        while self.cache_bytes > bytes_max {
-            match self.cache.front() {
-                Some(entry) if entry.index() <= self.flushed => {}
-                _ => return,
-            }
-            if let Some(entry) = self.cache.pop_front() {
-                self.cache_bytes -= entry_bytes(&entry);
-            }
+        while self.cache_bytes > bytes_max
+            && let Some(entry) = self.cache.pop_front_if(|entry| entry.index() <= self.flushed)
+        {
+            self.cache_bytes -= entry_bytes(&entry);
         }
     }
 
@@ -176,10 +172,8 @@ impl View {
             return;
         }
         let kept = after.map_or(0, |after| after.index() + 1);
-        while self.cache.back().is_some_and(|entry| entry.index() >= kept) {
-            if let Some(entry) = self.cache.pop_back() {
-                self.cache_bytes -= entry_bytes(&entry);
-            }
+        while let Some(entry) = self.cache.pop_back_if(|entry| entry.index() >= kept) {
+            self.cache_bytes -= entry_bytes(&entry);
         }
         self.last = after.or(self.purged);
         self.flushed = self.flushed.min(after.map_or(0, |after| after.index()));
@@ -187,10 +181,8 @@ impl View {
     }
 
     pub(super) fn purge(&mut self, upto: LogId) {
-        while self.cache.front().is_some_and(|entry| entry.index() <= upto.index()) {
-            if let Some(entry) = self.cache.pop_front() {
-                self.cache_bytes -= entry_bytes(&entry);
-            }
+        while let Some(entry) = self.cache.pop_front_if(|entry| entry.index() <= upto.index()) {
+            self.cache_bytes -= entry_bytes(&entry);
         }
         self.purged = Some(upto);
         self.first = upto.index() + 1;

@@ -112,11 +112,8 @@ impl Rows {
     /// size in bytes.
     pub(crate) fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<(Vec<Entry>, usize)> {
         self.with_reader(|connection| {
-            let mut statement = connection
-                .prepare_cached(
-                    "SELECT idx, term, payload, checksum FROM log WHERE idx >= ?1 AND idx < ?2 ORDER BY idx",
-                )
-                .map_err(failure)?;
+            let query = "SELECT idx, term, payload, checksum FROM log WHERE idx >= ?1 AND idx < ?2 ORDER BY idx";
+            let mut statement = connection.prepare_cached(query).map_err(failure)?;
             let bounds = params![range.start.cast_signed(), range.end.cast_signed()];
             let mut rows = statement.query(bounds).map_err(failure)?;
             let (mut entries, mut bytes) = (Vec::new(), 0);
@@ -265,14 +262,8 @@ pub(crate) fn insert(tx: &Transaction<'_>, rows: &[Row]) -> io::Result<()> {
         tx.prepare_cached("INSERT INTO log (idx, term, payload, checksum) VALUES (?1, ?2, ?3, ?4)").map_err(failure)?;
     for row in rows {
         let checksum = schema::row_checksum(row.index, row.term, &row.payload);
-        statement
-            .execute(params![
-                row.index.cast_signed(),
-                row.term.cast_signed(),
-                row.payload.as_ref(),
-                checksum.cast_signed()
-            ])
-            .map_err(failure)?;
+        let [index, term, checksum] = [row.index, row.term, checksum].map(u64::cast_signed);
+        statement.execute(params![index, term, row.payload.as_ref(), checksum]).map_err(failure)?;
     }
     Ok(())
 }

@@ -269,7 +269,7 @@ impl MemberView {
             applied,
             level,
             wal_bytes: self.state.wal_bytes.load(std::sync::atomic::Ordering::Relaxed),
-            reads_held: self.state.readers.hold_count(),
+            reads_held: self.state.readers.gate.hold_count(),
             now: self.timekeeper.now(),
             members,
             fatal,

@@ -7,7 +7,6 @@
 //!
 //! Rejected alternatives: `synchronous=OFF` risks a corrupt database. In-memory state would have to fit in RAM.
 
-use std::any::Any;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -22,13 +21,13 @@ use rusqlite::{Connection, Transaction};
 use tokio::sync::mpsc;
 
 use crate::blocking::spawn_thread;
-use crate::engine::{self, ApplyResult, Entry, JoinRefusal, Outcome, Payload, SnapshotMeta};
+use crate::engine::{self, ApplyResult, Entry, JoinRefusal, Outcome, Payload, SnapshotMeta, StoredMembership};
 use crate::error::Error;
 use crate::history::fingerprints::Link;
 use crate::history::{self, records};
 use crate::log::entry_bytes;
 use crate::machine::{CommandContext, FeatureLevel, Machine};
-use crate::schema::{self, Kind, Leadership, Position, STATE_FORMAT, Step};
+use crate::schema::{self, Kind, Leadership, Membership, Position, STATE_FORMAT, Step};
 use crate::simulation::{self, Bug};
 use crate::sqlite::{self, failure, with_suffix};
 use crate::state::job::{Done, Entries, Job};
@@ -44,7 +43,7 @@ pub(crate) struct Applier<M> {
     connection: Connection,
     cluster: ClusterId,
     position: Position,
-    membership: schema::Membership,
+    membership: Membership,
     /// Whether the WAL has grown since the last checkpoint.
     needs_checkpoint: bool,
 }
@@ -82,7 +81,7 @@ impl<M: Machine> Applier<M> {
                 };
                 tables::create(&tx, &position).map_err(failure)?;
                 machine.create(&tx).map_err(failure)?;
-                (position, schema::Membership::default())
+                (position, Membership::default())
             }
             None => return Err(schema::invalid("the state machine is empty")),
         };
@@ -97,18 +96,8 @@ impl<M: Machine> Applier<M> {
 
     /// The position of the state machine, and the members.
     pub(crate) fn position_and_members(&self) -> io::Result<(AppliedPosition, Arc<[MemberRow]>)> {
-        Ok((self.applied()?, tables::members(&self.connection)?))
-    }
-
-    fn applied(&self) -> io::Result<AppliedPosition> {
-        Ok(AppliedPosition {
-            log_id: self.position.applied.map(engine::log_id),
-            time: ClusterTime::from_millis(self.position.cluster_time),
-            leadership: self.position.leadership,
-            level: FeatureLevel::new(self.position.level),
-            membership: Arc::new(engine::stored_membership(&self.membership)?),
-            changed: last_entry(&self.position),
-        })
+        let applied = applied_position(&self.position, Arc::new(engine::stored_membership(&self.membership)?));
+        Ok((applied, tables::members(&self.connection)?))
     }
 
     fn load_history(&self, shared: &Shared) -> io::Result<()> {
@@ -139,7 +128,7 @@ impl<M: Machine> Applier<M> {
                         shared.health.fail(format!("the state machine could not be shrunk: {error}"));
                     }
                 }
-                Job::ReadersDrained if shared.readers.are_held() && shared.health.reason().is_none() => {
+                Job::ReadersDrained if shared.readers.gate.is_held() && shared.health.reason().is_none() => {
                     self.empty_wal(shared);
                 }
                 Job::Idle | Job::ReadersDrained => {}
@@ -169,16 +158,7 @@ impl<M: Machine> Applier<M> {
                 return None;
             }
         };
-        let mut batch = Batch {
-            machine: &mut self.machine,
-            tx: &tx,
-            position: &mut self.position,
-            membership: &mut self.membership,
-            changes: Changes::default(),
-            membership_changed: false,
-            entries: 0,
-            bytes: 0,
-        };
+        let mut batch = Batch::new(&mut self.machine, &tx, &mut self.position, &mut self.membership);
         let mut next = Some(Job::Apply { entries, done });
         shared.opened.send_modify(|count| *count += 1);
         shared.writer_lane.record_new_transaction();
@@ -220,10 +200,10 @@ impl<M: Machine> Applier<M> {
         let bytes = std::fs::metadata(path).map_or(0, |metadata| metadata.len());
         shared.wal_bytes.store(bytes, Ordering::Relaxed);
         let large = bytes > shared.limits.wal_bytes_max;
-        if large && shared.readers.hold() {
+        if large && shared.readers.gate.hold() {
             self.empty_wal(shared);
         } else if !large {
-            shared.readers.release();
+            shared.readers.gate.release();
         }
     }
 
@@ -249,7 +229,7 @@ impl<M: Machine> Applier<M> {
             }
             io::Result::Ok(complete)
         };
-        match shared.readers.run_checkpoint(checkpoint) {
+        match shared.readers.gate.run_checkpoint(checkpoint) {
             Ok(true) => self.needs_checkpoint = false,
             // The checkpoint is retried when the last query ends, after the next commit, or when the member is idle.
             Ok(false) => {}
@@ -279,7 +259,7 @@ impl<M: Machine> Applier<M> {
         let (applied, members) = self.position_and_members()?;
         self.load_history(shared)?;
         shared.readers.move_to(path);
-        shared.readers.release();
+        shared.readers.gate.release();
         shared.visible.send_replace(applied.log_id.map(|id| id.index()));
         shared.durable.store(applied.index().get(), Ordering::SeqCst);
         shared.members.send_replace(members);
@@ -293,9 +273,17 @@ impl<M: Machine> Applier<M> {
     }
 }
 
-fn last_entry(position: &Position) -> (LogIndex, ClusterTime) {
-    let index = position.applied.map_or(0, |applied| applied.index);
-    (LogIndex::new(index), ClusterTime::from_millis(position.cluster_time))
+/// The published form of `position`. Its last entry counts as a change.
+fn applied_position(position: &Position, membership: Arc<StoredMembership>) -> AppliedPosition {
+    let time = ClusterTime::from_millis(position.cluster_time);
+    AppliedPosition {
+        log_id: position.applied.map(engine::log_id),
+        time,
+        leadership: position.leadership,
+        level: FeatureLevel::new(position.level),
+        membership,
+        changed: (LogIndex::new(position.applied.map_or(0, |applied| applied.index)), time),
+    }
 }
 
 fn begin<'a>(connection: &'a mut Connection, shared: &Shared) -> io::Result<Transaction<'a>> {
@@ -305,7 +293,7 @@ fn begin<'a>(connection: &'a mut Connection, shared: &Shared) -> io::Result<Tran
     }
 }
 
-fn commit(tx: Transaction<'_>, position: &Position, membership: Option<&schema::Membership>) -> io::Result<()> {
+fn commit(tx: Transaction<'_>, position: &Position, membership: Option<&Membership>) -> io::Result<()> {
     tables::save_position(&tx, position).map_err(failure)?;
     if let Some(membership) = membership {
         tables::save_membership(&tx, membership).map_err(failure)?;
@@ -364,12 +352,10 @@ pub(super) fn apply_offline<M: Machine>(
     machine: &mut M,
     tx: &Transaction<'_>,
     position: &mut Position,
-    membership: &mut schema::Membership,
+    membership: &mut Membership,
     entries: Vec<Entry>,
 ) -> io::Result<()> {
-    let changes = Changes::default();
-    let mut batch =
-        Batch { machine, tx, position, membership, changes, membership_changed: false, entries: 0, bytes: 0 };
+    let mut batch = Batch::new(machine, tx, position, membership);
     entries.into_iter().try_for_each(|entry| batch.apply_entry(entry, false).map(drop))
 }
 
@@ -378,7 +364,7 @@ struct Batch<'a, M> {
     machine: &'a mut M,
     tx: &'a Transaction<'a>,
     position: &'a mut Position,
-    membership: &'a mut schema::Membership,
+    membership: &'a mut Membership,
     /// The changes of the current batch of entries.
     changes: Changes,
     /// Whether any entry of this transaction changed the membership.
@@ -389,7 +375,17 @@ struct Batch<'a, M> {
     bytes: usize,
 }
 
-impl<M: Machine> Batch<'_, M> {
+impl<'a, M: Machine> Batch<'a, M> {
+    fn new(
+        machine: &'a mut M,
+        tx: &'a Transaction<'a>,
+        position: &'a mut Position,
+        membership: &'a mut Membership,
+    ) -> Self {
+        let changes = Changes::default();
+        Self { machine, tx, position, membership, changes, membership_changed: false, entries: 0, bytes: 0 }
+    }
+
     /// Whether to commit now. Changes of the members are not deferred, because a restart finds its peers through them.
     fn is_complete(&self) -> bool {
         let is_full = self.entries >= TRANSACTION_ENTRIES_MAX || self.bytes >= TRANSACTION_BYTES_MAX;
@@ -426,21 +422,14 @@ impl<M: Machine> Batch<'_, M> {
             false => Arc::clone(&shared.position.borrow().membership),
         };
         self.membership_changed |= self.changes.membership;
-        let changed = match self.changes.ticks == count {
-            true => shared.position.borrow().changed,
-            false => last_entry(self.position),
-        };
+        let mut applied = applied_position(self.position, membership);
+        if self.changes.ticks == count {
+            applied.changed = shared.position.borrow().changed;
+        }
         if shared.position.borrow().level.get() != self.position.level {
             shared.writer_lane.end_lag();
         }
-        shared.position.send_replace(AppliedPosition {
-            log_id: self.position.applied.map(engine::log_id),
-            time: ClusterTime::from_millis(self.position.cluster_time),
-            leadership: self.position.leadership,
-            level: FeatureLevel::new(self.position.level),
-            membership,
-            changed,
-        });
+        shared.position.send_replace(applied);
         for (responder, answer) in answers {
             responder.send(answer);
         }
@@ -579,13 +568,11 @@ impl<M: Machine> Batch<'_, M> {
                 now: ClusterTime::from_millis(self.position.cluster_time),
             };
             let command = schema::decode_command(command.body)?;
-            let reply = self.machine.apply(self.tx, &applying, command);
-            let reply = reply.map_err(failure)?;
+            let reply = self.machine.apply(self.tx, &applying, command).map_err(failure)?;
             if awaited {
                 outcomes.push(Outcome::Applied(reply));
             }
         }
-        let outcomes: Box<dyn Any + Send + Sync> = Box::new(outcomes);
-        Ok(ApplyResult::Commands(outcomes))
+        Ok(ApplyResult::Commands(Box::new(outcomes)))
     }
 }

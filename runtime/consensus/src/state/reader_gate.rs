@@ -21,7 +21,7 @@ const HOLD_MAX: Duration = Duration::from_secs(1);
 /// How long the gate stays open after a hold that ended without a complete checkpoint.
 const REST: Duration = Duration::from_secs(4);
 
-pub(super) struct ReaderGate {
+pub(crate) struct ReaderGate {
     clock: Clock,
     state: Mutex<HoldState>,
     /// Whether new queries wait.
@@ -107,9 +107,22 @@ impl ReaderGate {
 
     /// Whether new queries are waiting and no query is running. If a checkpoint is incomplete in this state, it was
     /// blocked by a reader that the gate does not count.
-    pub(super) fn is_drained(&self) -> bool {
+    fn is_drained(&self) -> bool {
         let state = self.state.lock();
         state.since.is_some() && state.running == 0
+    }
+
+    /// Runs `checkpoint`, which returns whether it completed. Afterwards new queries may begin, unless the checkpoint
+    /// was incomplete and a running query may have blocked it.
+    pub(super) fn run_checkpoint<E>(&self, checkpoint: impl FnOnce() -> Result<bool, E>) -> Result<bool, E> {
+        let clear = self.is_drained();
+        let complete = checkpoint()?;
+        match complete {
+            true => self.release(),
+            false if clear => self.abandon_hold(),
+            false => {}
+        }
+        Ok(complete)
     }
 
     /// Ends the hold. The gate may be held again at any time.
@@ -122,7 +135,7 @@ impl ReaderGate {
     }
 
     /// Ends the hold. The gate is not held again for [`REST`].
-    pub(super) fn abandon_hold(&self) {
+    fn abandon_hold(&self) {
         self.start_cooldown(&mut self.state.lock());
     }
 
@@ -141,8 +154,7 @@ impl ReaderGate {
         }
     }
 
-    /// How often the gate was held.
-    pub(super) fn hold_count(&self) -> u64 {
+    pub(crate) fn hold_count(&self) -> u64 {
         self.holds.load(Ordering::Relaxed)
     }
 }

@@ -33,7 +33,7 @@ pub(crate) struct Readers {
     rows: QueryLane,
     scans: QueryLane,
     pool: Arc<Mutex<Pool>>,
-    gate: Arc<ReaderGate>,
+    pub(crate) gate: Arc<ReaderGate>,
     runner: QueryRunner,
 }
 
@@ -75,39 +75,6 @@ impl Readers {
         self.rows.close();
         self.scans.close();
         self.pool.lock().idle.clear();
-    }
-
-    /// Briefly pauses new queries, unless a recent pause ended without a complete checkpoint. Returns whether they are
-    /// paused.
-    pub(crate) fn hold(&self) -> bool {
-        self.gate.hold()
-    }
-
-    /// Whether new queries wait.
-    pub(crate) fn are_held(&self) -> bool {
-        self.gate.is_held()
-    }
-
-    /// Runs `checkpoint`, which returns whether it completed. Afterwards new queries may begin, unless the checkpoint
-    /// was incomplete and a running query may have blocked it.
-    pub(crate) fn run_checkpoint<E>(&self, checkpoint: impl FnOnce() -> Result<bool, E>) -> Result<bool, E> {
-        let clear = self.gate.is_drained();
-        let complete = checkpoint()?;
-        match complete {
-            true => self.gate.release(),
-            false if clear => self.gate.abandon_hold(),
-            false => {}
-        }
-        Ok(complete)
-    }
-
-    pub(crate) fn release(&self) {
-        self.gate.release();
-    }
-
-    /// How often new queries had to wait.
-    pub(crate) fn hold_count(&self) -> u64 {
-        self.gate.hold_count()
     }
 
     /// Queues `query` in its lane and returns its result.

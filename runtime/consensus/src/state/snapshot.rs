@@ -64,12 +64,10 @@ pub(crate) fn pin(files: &Files, reserve_bytes: u64) -> io::Result<Option<(Snaps
     let connection = sqlite::open_reader(&files.current(), files.cipher())?;
     // The read transaction lives as long as the connection, so the position does not change during the copy.
     connection.execute_batch("BEGIN").map_err(failure)?;
-    let Some((position, membership)) = tables::load(&connection)? else {
+    let loaded = tables::load(&connection)?;
+    let Some((position, membership)) = loaded.filter(|(position, _)| position.applied.is_some()) else {
         return Ok(None);
     };
-    if position.applied.is_none() {
-        return Ok(None);
-    }
     let meta = SnapshotMeta {
         last_log_id: position.applied.map(engine::log_id),
         last_membership: engine::stored_membership(&membership)?,

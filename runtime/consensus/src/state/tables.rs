@@ -29,12 +29,9 @@ const FORMER_ADDRESSES_MAX: u32 = 64;
 
 /// Loads the state machine's log position and the membership; `None` in a new file.
 pub(crate) fn load(connection: &Connection) -> io::Result<Option<(Position, schema::Membership)>> {
-    let row: Option<(Vec<u8>, Vec<u8>)> = connection
-        .query_row("SELECT position, membership FROM consensus_state WHERE id = 1", [], |row| {
-            Ok((row.get(0)?, row.get(1)?))
-        })
-        .optional()
-        .map_err(failure)?;
+    let query = "SELECT position, membership FROM consensus_state WHERE id = 1";
+    let row: Option<(Vec<u8>, Vec<u8>)> =
+        connection.query_row(query, [], |row| row.try_into()).optional().map_err(failure)?;
     let Some((position, membership)) = row else {
         return Ok(None);
     };
@@ -94,8 +91,7 @@ pub fn former_addresses(tables: &Connection) -> rusqlite::Result<Vec<String>> {
     let mut rows = statement.query([FORMER_ADDRESSES_MAX])?;
     let mut addresses = Vec::new();
     while let Some(row) = rows.next()? {
-        let record = Record::decode(row.get_ref(0)?.as_blob()?)
-            .map_err(|error| rusqlite::Error::FromSqlConversionFailure(0, Type::Blob, Box::new(error)))?;
+        let record = Record::decode(row.get_ref(0)?.as_blob()?).map_err(damaged_blob)?;
         addresses.extend(Some(record.control).filter(|address| !address.is_empty()));
     }
     Ok(addresses)
@@ -120,9 +116,12 @@ pub(crate) fn migrate(
 fn stored_position(tables: &Connection) -> rusqlite::Result<Position> {
     let mut statement = tables.prepare_cached("SELECT position FROM consensus_state WHERE id = 1")?;
     statement.query_row([], |row| {
-        schema::unseal("the state machine's position", row.get_ref(0)?.as_blob()?)
-            .map_err(|error| rusqlite::Error::FromSqlConversionFailure(0, Type::Blob, Box::new(error)))
+        schema::unseal("the state machine's position", row.get_ref(0)?.as_blob()?).map_err(damaged_blob)
     })
+}
+
+fn damaged_blob(error: impl std::error::Error + Send + Sync + 'static) -> rusqlite::Error {
+    rusqlite::Error::FromSqlConversionFailure(0, Type::Blob, Box::new(error))
 }
 
 pub(crate) fn create(tx: &Connection, position: &Position) -> rusqlite::Result<()> {
@@ -175,8 +174,7 @@ pub(crate) fn members(connection: &Connection) -> io::Result<Arc<[MemberRow]>> {
 /// # Errors
 /// The row is damaged. This member must then stop, because members with an intact row may reach a different result.
 fn has_key(record: &[u8], public_key: &[u8]) -> rusqlite::Result<bool> {
-    let record = Record::decode(record)
-        .map_err(|error| rusqlite::Error::FromSqlConversionFailure(0, Type::Blob, Box::new(error)))?;
+    let record = Record::decode(record).map_err(damaged_blob)?;
     Ok(record.public_keys.iter().any(|key| key == public_key))
 }
 
@@ -206,21 +204,18 @@ pub(crate) fn join(
     timeline: u64,
     join: Join,
 ) -> rusqlite::Result<Result<u64, JoinRefusal>> {
+    let refuse = |reason: String| Ok(Err(JoinRefusal::Other(reason)));
     let record = join.record.unwrap_or_default().encode_to_vec();
     let nonce = join.nonce.to_vec();
-    let known: Option<(i64, Vec<u8>, i64)> = tx
-        .query_row(
-            "SELECT node, record, active FROM consensus_members WHERE nonce = ?1 OR node = nullif(?2, 0)",
-            params![nonce, join.node.cast_signed()],
-            |row| Ok((row.get(0)?, row.get(1)?, row.get(2)?)),
-        )
-        .optional()?;
+    let query = "SELECT node, record, active FROM consensus_members WHERE nonce = ?1 OR node = nullif(?2, 0)";
+    let known: Option<(i64, Vec<u8>, i64)> =
+        tx.query_row(query, params![nonce, join.node.cast_signed()], |row| row.try_into()).optional()?;
     if let Some((node, known, active)) = known {
         if active == RETIRED {
             return Ok(Err(JoinRefusal::Retired(NodeId::new(node.cast_unsigned()))));
         }
         if !has_key(&known, &join.public_key)? {
-            return Ok(Err(JoinRefusal::Other("a process with another key has joined as this member".to_owned())));
+            return refuse("a process with another key has joined as this member".to_owned());
         }
         tx.execute(
             "UPDATE consensus_members SET active = 1, record = ?2, aside_since = 0, nonce = ?3 WHERE node = ?1",
@@ -231,33 +226,25 @@ pub(crate) fn join(
     // Refuse a returning member without a row, unless its id predates this timeline. A member with such an id may have
     // joined during the part of the history that a rebuild lost.
     if join.node != 0 && join.node >= timeline {
-        return Ok(Err(JoinRefusal::Other(format!("the group has forgotten node {}", join.node))));
+        return refuse(format!("the group has forgotten node {}", join.node));
     }
     let (_, revoked) = count_members(tx, "vote_policy", VotePolicy::Revoked.into(), &join.public_key)?;
     if revoked > 0 {
-        return Ok(Err(JoinRefusal::Other(
-            "an administrator has revoked its key: issue another identity for it".to_owned(),
-        )));
+        return refuse("an administrator has revoked its key: issue another identity for it".to_owned());
     }
     let (count, of_its_key) = count_members(tx, "active", 1, &join.public_key)?;
     if count as u64 >= join.members_max {
-        return Ok(Err(JoinRefusal::Other(format!("the group already has the maximum of {count} active members"))));
+        return refuse(format!("the group already has the maximum of {count} active members"));
     }
     if of_its_key >= MEMBERS_PER_KEY_MAX {
-        return Ok(Err(JoinRefusal::Other(format!(
-            "{MEMBERS_PER_KEY_MAX} members have its key already: issue an identity for each node"
-        ))));
+        return refuse(format!("{MEMBERS_PER_KEY_MAX} members have its key already: issue an identity for each node"));
     }
     let index = if join.node == 0 { index } else { join.node };
     let added = tx.execute(
         "INSERT OR IGNORE INTO consensus_members (node, nonce, active, record) VALUES (?1, ?2, 1, ?3)",
         params![index.cast_signed(), nonce, record],
     )?;
-    Ok(if added == 1 {
-        Ok(index)
-    } else {
-        Err(JoinRefusal::Other(format!("{index} is the id of another member: join again")))
-    })
+    if added == 1 { Ok(Ok(index)) } else { refuse(format!("{index} is the id of another member: join again")) }
 }
 
 /// Replaces a member's record and reactivates the member. For the founder, creates the row. Changes nothing if the
@@ -266,11 +253,8 @@ pub(crate) fn announce(tx: &Transaction<'_>, announce: schema::Announce) -> rusq
     let record = announce.record.unwrap_or_default().encode_to_vec();
     let (node, public_key) = (announce.node.cast_signed(), announce.public_key);
     let is_leader = public_key.is_empty();
-    let known: Option<(Vec<u8>, i64)> = tx
-        .query_row("SELECT record, active FROM consensus_members WHERE node = ?1", [node], |row| {
-            Ok((row.get(0)?, row.get(1)?))
-        })
-        .optional()?;
+    let query = "SELECT record, active FROM consensus_members WHERE node = ?1";
+    let known: Option<(Vec<u8>, i64)> = tx.query_row(query, [node], |row| row.try_into()).optional()?;
     if known.as_ref().is_some_and(|(_, active)| *active == RETIRED) {
         return Ok(AnnounceOutcome::Retired);
     }
@@ -340,42 +324,38 @@ mod tests {
 
     use super::*;
 
+    fn database() -> Connection {
+        let connection = Connection::open_in_memory().unwrap();
+        connection.execute_batch(schema::STATE_TABLES).unwrap();
+        connection
+    }
+
+    fn joiner(key: u8, nonce: u8) -> Join {
+        let public_key = Bytes::from(vec![key; 32]);
+        let record = Some(Record { public_keys: vec![public_key.clone()], ..Record::default() });
+        Join { nonce: vec![nonce; 16].into(), record, public_key, members_max: 9, node: 0 }
+    }
+
     /// Members would silently diverge if one of them treated a damaged record as a record without keys.
     #[test]
     fn damaged_records_of_members_fail_their_readers() {
-        let mut connection = Connection::open_in_memory().unwrap();
-        connection.execute_batch(schema::STATE_TABLES).unwrap();
-        let (nonce, public_key) = (Bytes::from_static(&[7; 16]), Bytes::from_static(&[1; 32]));
-        let record = Some(Record { public_keys: vec![public_key.clone()], ..Record::default() });
+        let mut connection = database();
         let tx = connection.transaction().unwrap();
-        let joiner = |nonce: &[u8]| Join {
-            nonce: Bytes::copy_from_slice(nonce),
-            record: record.clone(),
-            public_key: public_key.clone(),
-            members_max: 9,
-            node: 0,
-        };
-        assert_eq!(join(&tx, 3, 0, joiner(&nonce)).unwrap(), Ok(3));
-        assert_eq!(join(&tx, 4, 0, joiner(&nonce)).unwrap(), Ok(3));
+        assert_eq!(join(&tx, 3, 0, joiner(1, 7)).unwrap(), Ok(3));
+        assert_eq!(join(&tx, 4, 0, joiner(1, 7)).unwrap(), Ok(3));
         tx.execute("UPDATE consensus_members SET record = x'ff'", []).unwrap();
-        assert!(join(&tx, 5, 0, joiner(&nonce)).is_err());
-        assert!(join(&tx, 5, 0, joiner(&[8; 16])).is_err());
+        assert!(join(&tx, 5, 0, joiner(1, 7)).is_err());
+        assert!(join(&tx, 5, 0, joiner(1, 8)).is_err());
         retire(&tx, 9).unwrap();
-        let own = schema::Announce { node: 3, record: record.clone(), nonce, public_key: public_key.clone() };
-        assert!(announce(&tx, own).is_err());
+        let Join { record, nonce, public_key, .. } = joiner(1, 7);
+        assert!(announce(&tx, schema::Announce { node: 3, record, nonce, public_key }).is_err());
         assert!(members(&tx).is_err());
     }
 
     #[test]
     fn retired_key_can_join_again_unless_revoked() {
-        let mut connection = Connection::open_in_memory().unwrap();
-        connection.execute_batch(schema::STATE_TABLES).unwrap();
+        let mut connection = database();
         let tx = connection.transaction().unwrap();
-        let joiner = |key: u8, nonce: u8| {
-            let public_key = Bytes::from(vec![key; 32]);
-            let record = Some(Record { public_keys: vec![public_key.clone()], ..Record::default() });
-            Join { nonce: vec![nonce; 16].into(), record, public_key, members_max: 9, node: 0 }
-        };
         for (node, policy) in [(3, VotePolicy::Retired), (4, VotePolicy::Revoked)] {
             let key = node as u8;
             assert_eq!(join(&tx, node, 0, joiner(key, key)).unwrap(), Ok(node));
