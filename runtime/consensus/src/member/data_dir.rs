@@ -11,7 +11,9 @@ use std::path::{Path, PathBuf};
 use common::disk::{create_directories, rename_durably, sync_directory, write_durably};
 use common::encryption::key_file::{self, Unlocked};
 use common::encryption::{Cipher, DataKey, MasterKeys, room};
+use common::ids::JoinNonce;
 use common::net::Greeting;
+use prost::bytes::Bytes;
 
 use crate::error::Error;
 use crate::member::conversion::{database_files, encrypt_files};
@@ -55,23 +57,19 @@ impl DataDir {
             .write(true)
             .open(path.join(LOCK))
             .map_err(|error| refuse(format!("cannot be locked: {error}")))?;
-        match file.try_lock() {
-            Ok(()) => {
-                let unlocked = key_file::read(path, keys)?;
-                let mut directory = Self { path: path.to_owned(), cipher: Cipher::NONE, _lock: file };
-                directory
-                    .finish_rebuild()
-                    .map_err(|error| refuse(format!("its rebuild cannot be completed: {error}")))?;
-                match unlocked {
-                    Some(Unlocked { key, .. }) => directory.encrypt_with(&key)?,
-                    None if directory.has_encrypted_databases() => return Err(key_file::lost(path).into()),
-                    None => {}
-                }
-                Ok(directory)
-            }
-            Err(TryLockError::WouldBlock) => Err(refuse("another process is using it".to_owned())),
-            Err(TryLockError::Error(error)) => Err(refuse(format!("cannot be locked: {error}"))),
+        file.try_lock().map_err(|error| match error {
+            TryLockError::WouldBlock => refuse("another process is using it".to_owned()),
+            TryLockError::Error(error) => refuse(format!("cannot be locked: {error}")),
+        })?;
+        let unlocked = key_file::read(path, keys)?;
+        let mut directory = Self { path: path.to_owned(), cipher: Cipher::NONE, _lock: file };
+        directory.finish_rebuild().map_err(|error| refuse(format!("its rebuild cannot be completed: {error}")))?;
+        match unlocked {
+            Some(Unlocked { key, .. }) => directory.encrypt_with(&key)?,
+            None if directory.has_encrypted_databases() => return Err(key_file::lost(path).into()),
+            None => {}
         }
+        Ok(directory)
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -148,9 +146,7 @@ impl DataDir {
 
     /// Like [`DataDir::identity`], but also returns `None` if the file is damaged or missing.
     pub(crate) fn readable_identity(&self, label: &str) -> Result<Option<Identity>, Error> {
-        let sealed = std::fs::read(self.path.join(IDENTITY)).ok();
-        let identity = sealed.and_then(|sealed| schema::unseal("its identity", &sealed).ok());
-        identity.map(|identity| self.check(identity, label)).transpose()
+        read_identity(&self.path).ok().map(|identity| self.check(identity, label)).transpose()
     }
 
     fn check(&self, identity: Identity, label: &str) -> Result<Identity, Error> {
@@ -293,15 +289,20 @@ impl Settings {
     /// The greeting that this process sends on connections until [`crate::Group::open`] returns
     /// ([`common::net::reject_connections_until`]).
     pub fn greeting(&self) -> Greeting {
-        let sealed = match std::fs::read(self.directory.join(IDENTITY)) {
-            Ok(sealed) => sealed,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Greeting::WithoutGroup,
-            Err(_) => return Greeting::Starting,
-        };
-        match schema::unseal::<Identity>("its identity", &sealed) {
+        match read_identity(&self.directory) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Greeting::WithoutGroup,
             Ok(identity) if identity.stage() == Stage::Joining => Greeting::WithoutGroup,
             _ => Greeting::Starting,
         }
+    }
+
+    /// An identity at `stage`, without a group id, a node id or a nonce.
+    pub(crate) fn blank_identity(&self, stage: Stage) -> Identity {
+        Identity { format: IDENTITY_FORMAT, group: self.label.clone(), stage: stage.into(), ..Identity::default() }
+    }
+
+    pub(crate) fn new_nonce(&self) -> Bytes {
+        Bytes::copy_from_slice(JoinNonce::new(self.random.bytes()).bytes())
     }
 }
 

@@ -18,7 +18,7 @@ use crate::error::Error;
 use crate::member::data_dir::{DataDir, refusal};
 use crate::member::founding::peer_addresses;
 use crate::member::own_key;
-use crate::schema::{IDENTITY_FORMAT, Identity, Stage, public_keys};
+use crate::schema::{Identity, Stage, public_keys};
 use crate::settings::Settings;
 use crate::transport::SeedClient;
 
@@ -78,14 +78,11 @@ pub async fn restore_member(
             own_key::remove_saved_key(directory.path()).map_err(|error| refusal(directory.path(), error))?;
         }
         directory.save(&Identity {
-            format: IDENTITY_FORMAT,
-            group: settings.label.clone(),
-            stage: Stage::Member.into(),
             cluster: Bytes::copy_from_slice(cluster.bytes()),
             node: node.get(),
             timeline: described.timeline,
             diverged_at,
-            ..Identity::default()
+            ..settings.blank_identity(Stage::Member)
         })?;
     }
     Ok(restored)

@@ -23,7 +23,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::ids::{ClusterId, JoinNonce, NodeId};
+use common::ids::{ClusterId, NodeId};
 use futures::future::BoxFuture;
 use openraft::{Config, EmptyNode, SnapshotPolicy};
 use prost::bytes::Bytes;
@@ -44,7 +44,7 @@ use crate::member::old_voters;
 use crate::member::own_key::OwnKey;
 use crate::member::quarantine;
 use crate::raft::Raft;
-use crate::schema::{self, IDENTITY_FORMAT, Identity, LOG_FORMAT, Owner, Stage};
+use crate::schema::{self, Identity, LOG_FORMAT, Owner, Stage};
 use crate::settings::Settings;
 use crate::space::MemberSpace;
 use crate::state::StateMachine;
@@ -180,8 +180,7 @@ async fn rejoin(
         damage,
         "the data of this member is lost; fetching all of it from the other members"
     );
-    let nonce = JoinNonce::new(settings.random.bytes());
-    let identity = Identity { nonce: Bytes::copy_from_slice(nonce.bytes()), ..identity };
+    let identity = Identity { nonce: settings.new_nonce(), ..identity };
     let joined = join(settings, seed, &identity, record).await?;
     if identity.diverged_at != 0 {
         directory.set_stores_aside(identity.diverged_at).map_err(|error| refusal(directory.path(), error))?;
@@ -195,14 +194,7 @@ async fn rejoin(
 
 /// Creates the identity for an empty directory: a founder's or a joiner's.
 async fn create_identity(settings: &Settings, seed: &SeedClient) -> Result<Identity, Error> {
-    let nonce = JoinNonce::new(settings.random.bytes());
-    let joiner = Identity {
-        format: IDENTITY_FORMAT,
-        group: settings.label.clone(),
-        stage: Stage::Joining.into(),
-        nonce: Bytes::copy_from_slice(nonce.bytes()),
-        ..Identity::default()
-    };
+    let joiner = Identity { nonce: settings.new_nonce(), ..settings.blank_identity(Stage::Joining) };
     if settings.found {
         match find_group(settings, seed).await? {
             None => {
@@ -231,20 +223,16 @@ async fn join(
             reason: "there is no address to join: give the address of a member, or found a group".to_owned(),
         });
     }
+    let is_final = |error: &Error| {
+        matches!(error, Error::Refused { .. } | Error::Retired { .. } | Error::Settings { .. } | Error::OldVoter { .. })
+    };
     let (mut pause, unencrypted) = (ASK_AGAIN_FIRST, settings.keys.is_none());
     loop {
         for address in peer_addresses(settings) {
             match settings.shutdown.guard(request_join(seed, identity, record, address, unencrypted)).await {
                 None => return Err(Error::Closed),
                 Some(Ok(joined)) => return Ok(joined),
-                Some(Err(
-                    error @ (Error::Refused { .. }
-                    | Error::Retired { .. }
-                    | Error::Settings { .. }
-                    | Error::OldVoter { .. }),
-                )) => {
-                    return Err(error);
-                }
+                Some(Err(error)) if is_final(&error) => return Err(error),
                 Some(Err(error)) => tracing::debug!(%address, %error, "could not join here; retrying"),
             }
         }
@@ -483,14 +471,7 @@ mod tests {
         let place = tempfile::tempdir().unwrap();
         let settings = fixture::settings(place.path());
         let directory = DataDir::lock(place.path(), None).unwrap();
-        let joined = Identity {
-            format: IDENTITY_FORMAT,
-            group: settings.label.clone(),
-            stage: Stage::Joined.into(),
-            cluster: vec![1; 16].into(),
-            node: 7,
-            ..Identity::default()
-        };
+        let joined = Identity { cluster: vec![1; 16].into(), node: 7, ..settings.blank_identity(Stage::Joined) };
         directory.save(&joined).unwrap();
         std::fs::write(directory.log_path(), [0xa5; 8192]).unwrap();
         directory.write_failure_marker();

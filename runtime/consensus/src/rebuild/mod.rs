@@ -11,7 +11,7 @@ use std::io;
 use std::time::Duration;
 
 use common::encryption::MasterKeys;
-use common::ids::{ClusterId, JoinNonce, LogIndex, NodeId};
+use common::ids::{ClusterId, LogIndex, NodeId};
 use prost::bytes::Bytes;
 use proto::error::ErrorCode;
 
@@ -20,7 +20,7 @@ use crate::error::Error;
 use crate::machine::Machine;
 use crate::member::data_dir::{DataDir, refusal};
 use crate::member::{fence, integrity};
-use crate::schema::{IDENTITY_FORMAT, Identity, Stage};
+use crate::schema::{Identity, Stage};
 use crate::settings::Settings;
 use crate::timeline::Timeline;
 use crate::transport::SeedClient;
@@ -167,14 +167,8 @@ impl StoppedMember {
         let Some((group, node)) = self.owner else {
             return Ok(());
         };
-        let identity = Identity {
-            format: IDENTITY_FORMAT,
-            group: self.settings.label.clone(),
-            stage: Stage::Member.into(),
-            cluster: Bytes::copy_from_slice(group.bytes()),
-            node: node.get(),
-            ..Identity::default()
-        };
+        let cluster = Bytes::copy_from_slice(group.bytes());
+        let identity = Identity { cluster, node: node.get(), ..self.settings.blank_identity(Stage::Member) };
         self.directory.save(&fence::fenced_identity(identity, Timeline::new(rebuild.staged.identity.timeline)))
     }
 
@@ -185,13 +179,8 @@ impl StoppedMember {
     pub fn start_over(self) -> Result<(), Error> {
         let now = Timeline::starting_at(self.settings.clock.wall());
         self.directory.set_stores_aside(now.get()).map_err(|error| self.refuse(error))?;
-        self.directory.save(&Identity {
-            format: IDENTITY_FORMAT,
-            group: self.settings.label.clone(),
-            stage: Stage::Joining.into(),
-            nonce: Bytes::copy_from_slice(JoinNonce::new(self.settings.random.bytes()).bytes()),
-            ..Identity::default()
-        })
+        self.directory
+            .save(&Identity { nonce: self.settings.new_nonce(), ..self.settings.blank_identity(Stage::Joining) })
     }
 
     fn refuse(&self, reason: impl std::fmt::Display) -> Error {

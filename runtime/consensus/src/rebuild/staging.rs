@@ -8,9 +8,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use common::disk::{create_directories, sync_file};
 use common::encryption::Cipher;
-use common::ids::{JoinNonce, NodeId};
+use common::ids::NodeId;
 use common::time::ClusterTime;
-use prost::bytes::Bytes;
 
 use crate::backup_file::BackupFile;
 use crate::log::READ_BYTES_MAX;
@@ -19,7 +18,7 @@ use crate::machine::{Machine, RebuildContext};
 use crate::member::data_dir::DataDir;
 use crate::member::integrity::find_damaged_page;
 use crate::member::own_key::OwnKey;
-use crate::schema::{IDENTITY_FORMAT, Identity, LOG_FORMAT, LogId, Owner, Record, Stage, Vote, invalid, meta_key};
+use crate::schema::{Identity, LOG_FORMAT, LogId, Owner, Record, Stage, Vote, invalid, meta_key};
 use crate::settings::Settings;
 use crate::sqlite::{failure, with_suffix};
 use crate::state::{Files, MemberRow, StagedState};
@@ -86,14 +85,11 @@ pub(super) fn stage<M: Machine + Default>(
         OwnKey::open(directory.path(), &settings.identity).map_err(invalid)?.with_public_keys(&settings.record);
     let namesake = members.iter().find(|member| member.record.name == record.name).map(|member| member.node);
     let identity = Identity {
-        format: IDENTITY_FORMAT,
-        group: settings.label.clone(),
-        stage: Stage::Member.into(),
         cluster: state.position.cluster.clone(),
         node: node.or(namesake).unwrap_or(timeline.get()),
-        nonce: Bytes::copy_from_slice(JoinNonce::new(settings.random.bytes()).bytes()),
+        nonce: settings.new_nonce(),
         timeline: timeline.get(),
-        ..Identity::default()
+        ..settings.blank_identity(Stage::Member)
     };
     let first = LogId { term: timeline.first_term().max(last.term + 1), index: timeline.get() };
     let now = ClusterTime::from_millis(state.position.cluster_time) + age;
