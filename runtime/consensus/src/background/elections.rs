@@ -28,8 +28,6 @@ use crate::transport::Peers;
 const NOBODY: u64 = 0;
 /// After this many election timeouts without a leader, a member stands for election even if it is behind.
 const DEFERRED_TIMEOUTS_MAX: u32 = 2;
-/// How long a member that is behind waits for the positions of the other voters.
-const ANSWERED_WITHIN: Duration = Duration::from_millis(300);
 
 pub(crate) struct ElectionTimer {
     pub(crate) proposer: LogProposer,
@@ -106,24 +104,19 @@ impl ElectionTimer {
 
     /// Whether this member is behind, and should leave the election after `vote` to a voter that is not.
     async fn should_defer(&self, vote: Vote) -> bool {
-        let LogProposer { raft, member_view: view, clock, .. } = &self.proposer;
+        let LogProposer { raft, member_view: view, .. } = &self.proposer;
         let us = view.identity.node.get();
         let deferred_max = (view.timings.election_max + view.liveness.allowance()) * DEFERRED_TIMEOUTS_MAX;
         if view.liveness.backlog(us).is_none() || view.liveness.quiet_for() > deferred_max {
             return false;
         }
-        let mut others = view.voter_ids();
-        others.remove(&us);
-        let mut calls = Vec::new();
-        for voter in others {
-            calls.push(clock.timeout(ANSWERED_WITHIN, self.peers.describe(voter)));
-        }
+        let others = view.voter_ids().into_iter().filter(|voter| *voter != us);
+        let calls: Vec<_> = others.map(|voter| self.peers.poll_voter(voter)).collect();
         let answers = join_all(calls).await;
         let last = self.log.last();
         let due = view.liveness.due_index();
         let has_better_candidate = answers
             .into_iter()
-            .flatten()
             .flatten()
             .any(|said| said.last_log.map(engine::log_id) >= last && overdue_entries(said.applied, due).is_none());
         // Another election may have begun during the calls.

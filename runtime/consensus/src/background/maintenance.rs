@@ -49,7 +49,6 @@ pub(crate) struct Maintenance {
     pub(crate) log: LogStore,
     pub(crate) state: StateMachine,
     pub(crate) limits: Limits,
-    pub(crate) scrub_period: Duration,
     pub(crate) space: Arc<MemberSpace>,
 }
 
@@ -77,7 +76,7 @@ impl Maintenance {
         let mut periods = 0_u32;
         let mut tidied_at = 0_u64;
         let (shared, clock) = (Arc::clone(&self.state.shared), &self.proposer.clock);
-        let mut scrubber = Scrubber::new(shared, self.scrub_period, PERIOD, clock.now());
+        let mut scrubber = Scrubber::new(shared, self.proposer.member_view.timings.scrub_period, PERIOD, clock.now());
         loop {
             let usage = self.measure_space().await;
             let is_tight = usage.is_tight;

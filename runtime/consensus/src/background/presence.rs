@@ -9,9 +9,12 @@ use proto::error::{ErrorCode, RpcError};
 use proto::raft::v1 as pb;
 use tonic::{Request, Status};
 
+use crate::member::fence;
+use crate::member::founding::peer_addresses;
 use crate::member::own_key::OwnKey;
 use crate::propose::log_proposer::LogProposer;
 use crate::schema::{Announce, Kind, Record};
+use crate::settings::Settings;
 use crate::status::MemberRecord;
 use crate::transport::{PeerDescription, Peers, encode_record, retirement};
 
@@ -30,11 +33,8 @@ const EARLY_PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 pub(crate) struct Presence {
     pub(crate) proposer: LogProposer,
     pub(crate) peers: Arc<Peers>,
-    /// This member's record. Its public keys are left out because they may change.
-    pub(crate) record: MemberRecord,
+    pub(crate) settings: Settings,
     pub(crate) own_key: Arc<OwnKey>,
-    /// Control addresses from the settings.
-    pub(crate) join: Vec<String>,
     /// The nonce with which this member joined or founded the group.
     pub(crate) nonce: Bytes,
 }
@@ -46,7 +46,7 @@ impl Presence {
         let mut keys = self.own_key.changes();
         let mut leading = self.proposer.member_view.timekeeper.watch();
         let recorded = self.peers.recorded_address(self.peers.identity.node.get());
-        let has_moved = recorded.is_some_and(|address| address != self.record.control);
+        let has_moved = recorded.is_some_and(|address| address != self.settings.record.control);
         loop {
             periods = periods.wrapping_add(1);
             let is_early = has_moved && periods <= EARLY_PERIODS;
@@ -81,7 +81,7 @@ impl Presence {
     /// Commits this leader's own record, unless it is committed already.
     async fn commit_own_record(&self) -> bool {
         let node = self.peers.identity.node.get();
-        let record = self.own_key.with_public_keys(&self.record);
+        let record = self.own_key.with_public_keys(&self.settings.record);
         if is_current(&self.proposer, node, &record) {
             return true;
         }
@@ -96,7 +96,7 @@ impl Presence {
         if self.proposer.member_view.state.members.borrow().len() > 1 {
             return;
         }
-        for address in self.join.iter().filter(|address| **address != self.record.control) {
+        for address in peer_addresses(&self.settings) {
             let Ok(PeerDescription { reply, .. }) = self.peers.seed().describe(address).await else {
                 continue;
             };
@@ -115,7 +115,7 @@ impl Presence {
     async fn announce_to_leader(&self, is_early: bool) -> bool {
         if let Some(known) = self.proposer.member_view.leader()
             && known.node_id != self.peers.identity.node
-            && (!is_early || self.join.contains(&known.control))
+            && (!is_early || self.settings.join.contains(&known.control))
             && self.announce_to(&known.control).await
         {
             return true;
@@ -149,7 +149,10 @@ impl Presence {
         let mut client = client.map_err(|error| Status::unavailable(error.to_string()))?;
         let mut request = Request::new(pb::AnnounceRequest {
             envelope: self.peers.identity.envelope(0),
-            member: Some(encode_record(self.peers.identity.node.get(), &self.own_key.with_public_keys(&self.record))),
+            member: Some(encode_record(
+                self.peers.identity.node.get(),
+                &self.own_key.with_public_keys(&self.settings.record),
+            )),
             nonce: self.nonce.clone(),
             incarnation: self.peers.identity.incarnation.to_vec().into(),
         });
@@ -161,14 +164,10 @@ impl Presence {
     /// address.
     async fn probe_addresses(&self, is_early: bool) -> Option<String> {
         let members = self.proposer.member_view.state.members.borrow().clone();
-        let recorded = members.iter().map(|member| member.record.control.clone());
-        let mut addresses: Vec<String> = self.join.iter().cloned().chain(recorded).collect();
-        addresses.sort();
-        addresses.dedup();
-        addresses.retain(|address| *address != self.record.control);
+        let addresses = fence::addresses(&self.settings, &members);
         let asked = addresses.iter().map(|address| async move {
             let asking = self.peers.seed().describe(address);
-            let said = match is_early && !self.join.contains(address) {
+            let said = match is_early && !self.settings.join.contains(address) {
                 true => self.proposer.clock.timeout(EARLY_PROBE_TIMEOUT, asking).await?.ok()?,
                 false => asking.await.ok()?,
             };

@@ -11,11 +11,9 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::watch;
 
 use crate::propose::log_proposer::LogProposer;
-use crate::settings::Timings;
 
-pub(crate) async fn run(proposer: LogProposer, mut roles: watch::Receiver<()>, timings: Timings) {
+pub(crate) async fn run(proposer: LogProposer, mut roles: watch::Receiver<()>) {
     proposer.raft.runtime_config().tick(false);
-    let idle_period = timings.election_min / 2;
     let metrics = proposer.raft.server_metrics();
     let view = &proposer.member_view;
     let mut elected_at = None;
@@ -29,7 +27,7 @@ pub(crate) async fn run(proposer: LogProposer, mut roles: watch::Receiver<()>, t
         if leads && proposer.raft.trigger().heartbeat().await.is_err() {
             return;
         }
-        let period = if leads && !view.is_idle() { timings.heartbeat } else { idle_period };
+        let period = if leads && !view.is_idle() { view.timings.heartbeat } else { view.timings.election_min / 2 };
         tokio::select! {
             changed = roles.changed() => if changed.is_err() { return },
             () = proposer.clock.tick(period) => {}

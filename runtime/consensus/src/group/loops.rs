@@ -24,13 +24,11 @@ pub(super) fn spawn_loops(
     started: &StartedMember,
     loops: &Shutdown,
 ) -> watch::Receiver<GroupStatus> {
-    let timings = settings.timings;
     let presence = Presence {
         proposer: proposer.clone(),
         peers: Arc::clone(&started.peers),
-        record: settings.record.clone(),
+        settings: settings.clone(),
         own_key: Arc::clone(&started.own_key),
-        join: settings.join.clone(),
         nonce: started.nonce.clone(),
     };
     let maintenance = Maintenance {
@@ -38,7 +36,6 @@ pub(super) fn spawn_loops(
         log: started.log.clone(),
         state: started.state.clone(),
         limits: settings.limits,
-        scrub_period: timings.scrub_period,
         space: Arc::clone(&started.space),
     };
     let elections = ElectionTimer {
@@ -63,7 +60,7 @@ pub(super) fn spawn_loops(
     spawn(loops, watchdog::run(proposer.clone(), started.log.clone()));
     spawn(loops, leadership::run(proposer.clone(), roles.clone()));
     spawn(loops, idle_time::run(proposer.clone()));
-    spawn(loops, ticks::run(proposer.clone(), roles, timings));
+    spawn(loops, ticks::run(proposer.clone(), roles));
     spawn(loops, voters::run(proposer.clone(), Arc::clone(&started.space)));
     spawn(loops, levels::run(settings.clone(), proposer.clone(), Arc::clone(&started.peers)));
     spawn(loops, presence.run());

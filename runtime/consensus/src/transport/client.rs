@@ -257,16 +257,14 @@ impl PeerConnection {
         tracing::info!(target_node = self.target, bytes = copy.length, held, "sending a snapshot");
         let path = copy.file.path().to_owned();
         let file = blocking(|| File::open(path)).await.map_err(|error| to_streaming_error(&error))?;
-        let (parts, receiver) = tokio::sync::mpsc::channel(SNAPSHOT_PARTS_AHEAD);
+        let (parts, mut receiver) = tokio::sync::mpsc::channel(SNAPSHOT_PARTS_AHEAD);
         let sender = PartSender { parts, clock: clock.clone(), silence_max };
         let feeding = async {
             sender.send_all(header, file, self.links.state.files.cipher(), held..copy.length).await?;
             wait_until_silent(&self.links.peers, self.target, clock, silence_max).await;
             io::Result::Ok(())
         };
-        let parts = futures::stream::unfold(receiver, |mut receiver| async move {
-            receiver.recv().await.map(|part| (part, receiver))
-        });
+        let parts = futures::stream::poll_fn(move |context| receiver.poll_recv(context));
         let reply = tokio::select! {
             biased;
             reply = client.install_snapshot(parts) => reply,

@@ -46,17 +46,19 @@ pub(crate) async fn check_startup(
     known: &[String],
     last: Option<LogId>,
 ) -> Result<(), Error> {
-    let claim = Claim { identity: &peers.identity, nonce, control: &settings.record.control };
+    let identity = &peers.identity;
+    let control = &settings.record.control;
+    let claim = Claim { identity, node: identity.node.get(), incarnation: &identity.incarnation, nonce, control };
     let addresses: BTreeSet<&String> =
-        known.iter().chain(&settings.join).filter(|address| **address != settings.record.control).collect();
+        known.iter().chain(&settings.join).filter(|address| **address != *control).collect();
     let found = ask_all(settings, peers, claim, &addresses).await;
     peers.keys.learn_members(&found.iter().map(|(_, said)| said).collect::<Vec<_>>());
     check_for_duplicate(peers, own, last, &found)?;
     let members = found.into_iter().flat_map(|(_, said)| said.reply.members);
-    let ours = members.filter(|member| member.node == claim.identity.node.get());
+    let ours = members.filter(|member| member.node == claim.node);
     // The addresses that other members have recorded for this member.
     let mut moved: BTreeSet<String> = ours.map(|member| member.control_address).collect();
-    moved.retain(|address| !addresses.contains(address) && *address != settings.record.control);
+    moved.retain(|address| !addresses.contains(address) && *address != *control);
     let found = ask_all(settings, peers, claim, &moved.iter().collect()).await;
     check_for_duplicate(peers, own, last, &found)
 }
@@ -89,7 +91,11 @@ fn check_for_duplicate(
 
 /// The error for a process whose member has since rejoined from another directory.
 pub(crate) fn superseded_error(node: u64) -> Status {
-    RpcError::new(Kind::Conflict, ErrorCode::SecondIncarnation, old_copy_message(node)).into()
+    conflict(old_copy_message(node))
+}
+
+fn conflict(message: String) -> Status {
+    RpcError::new(Kind::Conflict, ErrorCode::SecondIncarnation, message).into()
 }
 
 fn old_copy_message(node: u64) -> String {
@@ -119,8 +125,8 @@ pub(crate) async fn check_move(peers: &Peers, node: u64, incarnation: &[u8], con
     let Some(address) = peers.recorded_address(node).filter(|address| address != control) else {
         return Ok(());
     };
-    let claim = Claim { identity: &peers.identity, nonce: &[], control };
-    let Ok(said) = peers.seed().describe_for(&address, claim, node, incarnation).await else {
+    let claim = Claim { identity: &peers.identity, node, incarnation, nonce: &[], control };
+    let Ok(said) = peers.seed().describe_as(&address, claim).await else {
         return Ok(());
     };
     let reply = said.reply;
@@ -128,12 +134,7 @@ pub(crate) async fn check_move(peers: &Peers, node: u64, incarnation: &[u8], con
         && peers.keys.has_key(node, said.public_key)
         && reply.cluster_id.as_ref() == peers.identity.cluster.bytes()
         && reply.incarnation.as_ref() != incarnation;
-    if lives {
-        return Err(
-            RpcError::new(Kind::Conflict, ErrorCode::SecondIncarnation, duplicate_message(node, &address)).into()
-        );
-    }
-    Ok(())
+    if lives { Err(conflict(duplicate_message(node, &address))) } else { Ok(()) }
 }
 
 fn duplicate_message(node: u64, address: &str) -> String {

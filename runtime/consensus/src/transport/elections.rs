@@ -24,8 +24,6 @@ use crate::liveness::fitness;
 use crate::log::LogStore;
 use crate::transport::peers::Peers;
 
-/// The timeout for the other voters' replies. The leader's message is delayed by up to this time.
-const ANSWERED_WITHIN: Duration = Duration::from_millis(300);
 /// Time after which the other voters are asked again about a refused leader.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// During a leadership transfer, the candidate's vote request may arrive before the old leader's announcement of the
@@ -79,8 +77,8 @@ impl Elections {
         let others: BTreeSet<u64> = configs.iter().flatten().copied().collect();
         let others = others.into_iter().filter(|node| ![us, leader].contains(node));
         let asked = others.map(|node| async move {
-            let answer = self.clock.timeout(ANSWERED_WITHIN, self.peers.describe(node)).await;
-            (node, answer.flatten().and_then(|said| said.vote).map(engine::vote))
+            let answer = self.peers.poll_voter(node).await;
+            (node, answer.and_then(|said| said.vote).map(engine::vote))
         });
         let mut answers: FuturesUnordered<_> = asked.collect();
         while !is_majority(configs, &yes) {

@@ -113,12 +113,8 @@ impl MessageFilter {
 
     /// Asks the other voters whether the leader of `vote` could have won its election.
     async fn check_elected(&self, vote: &Vote, caller: &Caller) -> Result<(), Status> {
-        let voters = {
-            let metrics = self.raft.server_metrics();
-            let metrics = metrics.borrow_watched();
-            metrics.membership_config.membership().get_joint_config().clone()
-        };
-        match self.elections.may_lead(vote, &voters).await {
+        let membership = Arc::clone(&self.raft.server_metrics().borrow_watched().membership_config);
+        match self.elections.may_lead(vote, membership.membership().get_joint_config()).await {
             true => Ok(()),
             false => {
                 self.refuse(vote.leader_id.voted_for, caller, "it claims to lead, but the voters have not elected it")
@@ -142,9 +138,8 @@ impl MessageFilter {
     ) -> Result<Vote, Status> {
         let node = self.check_sender(caller, envelope)?;
         let vote = wire::decode_vote(vote)?;
-        let refuse = |reason: &str| self.refuse(node, caller, reason);
         if vote.leader_id.voted_for != node || vote.committed != leads {
-            return refuse("its message names another member as the sender");
+            return self.refuse(node, caller, "its message names another member as the sender");
         }
         if !self.is_voter(node) {
             self.peers.record_unknown_caller();
@@ -155,10 +150,7 @@ impl MessageFilter {
             self.refusal_log.record(node, &caller.address, reason, is_certain);
             return Err(implausible_error(node, reason));
         }
-        match self.progress.check_vote(&vote) {
-            Ok(()) => Ok(vote),
-            Err(reason) => refuse(&reason),
-        }
+        self.refuse_if_implausible(&vote, caller, self.progress.check_vote(&vote)).map(|()| vote)
     }
 
     /// Checks a leader's append request, and records the cluster time that the request carries.
@@ -177,11 +169,8 @@ impl MessageFilter {
         let entries = request.entries.iter().map(RaftEntry::log_id);
         let progress = &self.progress;
         let checked = progress.check_entries(&vote, request.prev_log_id.into_iter().chain(entries));
-        self.refuse_if_implausible(
-            &vote,
-            caller,
-            checked.and_then(|()| progress.check_position(&vote, request.leader_commit)),
-        )?;
+        let checked = checked.and_then(|()| progress.check_position(&vote, request.leader_commit));
+        self.refuse_if_implausible(&vote, caller, checked)?;
         if self.entries.is_contiguous(request.prev_log_id, progress.log.last()) {
             self.check_entries(&vote, caller, &request.entries).await?;
         } else {

@@ -36,6 +36,8 @@ use crate::transport::wire::Identity;
 
 /// How long to wait for a peer's reply to `describe`.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long an election, or a leader's message, waits for the other voters' replies.
+const POLL_TIMEOUT: Duration = Duration::from_millis(300);
 /// How long to wait for a process to state its release. It may delay a start.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of cached member connections. Beyond it, one is evicted.
@@ -94,7 +96,10 @@ struct AddressHint {
 /// A process's claim to be a member, and its address.
 #[derive(Clone, Copy)]
 pub(crate) struct Claim<'a> {
+    /// The caller. It may ask on behalf of another process of its group.
     pub(crate) identity: &'a Identity,
+    pub(crate) node: u64,
+    pub(crate) incarnation: &'a [u8],
     /// The join nonce; empty to skip its check.
     pub(crate) nonce: &'a [u8],
     pub(crate) control: &'a str,
@@ -150,26 +155,13 @@ impl SeedClient {
         self.ask(address, pb::DescribeRequest { envelope, ..pb::DescribeRequest::default() }).await
     }
 
-    /// Like [`SeedClient::describe`], but identifies the caller. If the called process has the same identity, it logs
-    /// the conflict.
+    /// Like [`SeedClient::describe`], but identifies the claimant. If the called process has the same identity, it
+    /// logs the conflict.
     pub(crate) async fn describe_as(&self, address: &str, claim: Claim<'_>) -> Result<PeerDescription, Status> {
-        let identity = claim.identity;
-        self.describe_for(address, claim, identity.node.get(), &identity.incarnation).await
-    }
-
-    /// Like [`SeedClient::describe_as`], but on behalf of another process of the same group: member `node` with the
-    /// process id `incarnation`.
-    pub(crate) async fn describe_for(
-        &self,
-        address: &str,
-        claim: Claim<'_>,
-        node: u64,
-        incarnation: &[u8],
-    ) -> Result<PeerDescription, Status> {
         let envelope = claim.identity.envelope(0);
         let request = pb::DescribeRequest {
-            envelope: envelope.map(|envelope| pb::Envelope { from_node: node, ..envelope }),
-            incarnation: incarnation.to_vec().into(),
+            envelope: envelope.map(|envelope| pb::Envelope { from_node: claim.node, ..envelope }),
+            incarnation: claim.incarnation.to_vec().into(),
             control_address: claim.control.to_owned(),
             nonce: claim.nonce.to_vec().into(),
         };
@@ -224,6 +216,11 @@ impl Peers {
         let request = pb::DescribeRequest { envelope: self.identity.envelope(node), ..pb::DescribeRequest::default() };
         let said = self.client(node).ok()?.describe(request).await.ok()?.into_inner();
         (said.node == node && said.timeline == self.identity.timeline.get()).then_some(said)
+    }
+
+    /// Like [`Peers::describe`], but waits at most [`POLL_TIMEOUT`].
+    pub(crate) async fn poll_voter(&self, node: u64) -> Option<pb::DescribeReply> {
+        self.seed.clock.timeout(POLL_TIMEOUT, self.describe(node)).await.flatten()
     }
 
     /// Whether a new connection to member `node` can be opened.

@@ -11,7 +11,6 @@
 //! voter could block all elections by lying about its log, or by having the longest log while being unable to win (P7).
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use common::time::{Clock, Instant};
 use futures::future::join_all;
@@ -25,8 +24,6 @@ use crate::transport::peers::Peers;
 
 /// How long probation lasts, in multiples of `election_max`.
 const ELECTIONS_MAX: u32 = 5;
-/// The timeout for the other voters' replies. The election is delayed by up to this time.
-const ANSWERED_WITHIN: Duration = Duration::from_millis(300);
 
 pub(crate) struct Probation {
     peers: Arc<Peers>,
@@ -56,8 +53,7 @@ impl Probation {
         let us = self.peers.identity.node.get();
         let voters: Vec<u64> = self.position.borrow().membership.voter_ids().collect();
         let others = voters.into_iter().filter(|voter| ![us, candidate].contains(voter));
-        let answers =
-            join_all(others.map(|voter| self.clock.timeout(ANSWERED_WITHIN, self.peers.describe(voter)))).await;
-        answers.into_iter().flatten().flatten().all(|said| said.last_log.map(engine::log_id) <= last)
+        let answers = join_all(others.map(|voter| self.peers.poll_voter(voter))).await;
+        answers.into_iter().flatten().all(|said| said.last_log.map(engine::log_id) <= last)
     }
 }

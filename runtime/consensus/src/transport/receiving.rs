@@ -2,7 +2,7 @@
 //! broke off can resume. A member with an encrypted directory writes only whole pages.
 
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use common::encryption::Cipher;
 use common::ids::Digest;
@@ -99,10 +99,9 @@ async fn begin(
 }
 
 fn remove_unfinished(directory: &Path) -> io::Result<()> {
-    let unfinished = |entry: &std::fs::DirEntry| entry.file_name().to_string_lossy().starts_with(PREFIX);
     let entries: Vec<_> = std::fs::read_dir(directory)?.collect::<io::Result<_>>()?;
-    let paths = entries.into_iter().filter(unfinished).map(|entry| entry.path());
-    paths.collect::<Vec<PathBuf>>().iter().try_for_each(std::fs::remove_file)
+    let unfinished = entries.iter().filter(|entry| entry.file_name().to_string_lossy().starts_with(PREFIX));
+    unfinished.map(std::fs::DirEntry::path).try_for_each(std::fs::remove_file)
 }
 
 #[cfg(test)]

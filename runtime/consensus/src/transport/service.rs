@@ -132,6 +132,10 @@ fn fatal(error: impl std::fmt::Display) -> Status {
     Status::unavailable(error.to_string())
 }
 
+fn malformed(error: impl std::fmt::Display) -> Status {
+    Status::invalid_argument(error.to_string())
+}
+
 fn status(error: Error) -> Status {
     if let Error::NotLeader { leader } = error {
         return RpcError::not_leader(leader.map(|leader| leader.record.control)).into();
@@ -186,14 +190,8 @@ impl RaftRpc for RaftService {
         // The error that ended the request stream, if any. It is sent after the replies to the valid requests.
         let refusal = Arc::new(Mutex::new(None));
         let refused = Arc::clone(&refusal);
-        let requests = stream::unfold(request.into_inner(), |mut incoming| async move {
-            match incoming.message().await {
-                Ok(None) => None,
-                Ok(Some(request)) => Some((Ok(request), incoming)),
-                Err(status) => Some((Err(status), incoming)),
-            }
-        });
-        let requests = requests
+        let requests = request
+            .into_inner()
             .then(move |request: Result<pb::AppendRequest, Status>| {
                 let (gate, caller) = (gate.clone(), caller.clone());
                 async move { gate.check_append(&caller, request?).await }
@@ -217,8 +215,7 @@ impl RaftRpc for RaftService {
         let caller = self.admit(&request)?;
         let request = request.into_inner();
         self.gate.check_sender(&caller, request.envelope.as_ref())?;
-        let digest =
-            Digest::try_from(request.digest.as_ref()).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let digest = Digest::try_from(request.digest.as_ref()).map_err(malformed)?;
         let bytes = receiving::received_bytes(&self.state.files, digest, request.length);
         Ok(Response::new(pb::SnapshotHeldReply { bytes }))
     }
@@ -235,9 +232,8 @@ impl RaftRpc for RaftService {
             let own = self.gate.progress.log.vote();
             return Ok(Response::new(pb::SnapshotReply { vote: own.as_ref().map(engine::vote_to_schema) }));
         }
-        let stored = schema::SnapshotMeta::decode(header.meta.clone());
-        let stored = stored.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let meta = state::meta(&stored).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let stored = schema::SnapshotMeta::decode(header.meta.clone()).map_err(malformed)?;
+        let meta = state::meta(&stored).map_err(malformed)?;
         let checked = self.gate.progress.check_entries(&vote, meta.last_log_id.into_iter());
         self.gate.refuse_if_implausible(&vote, &caller, checked)?;
         let Ok(_receiving) = self.receiving.try_acquire() else {
@@ -335,8 +331,7 @@ impl RaftRpc for RaftService {
             return Err(Status::failed_precondition("this member belongs to a different group"));
         }
         self.gate.peers.identity.check_timeline(envelope)?;
-        let nonce =
-            JoinNonce::try_from(request.nonce.as_ref()).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let nonce = JoinNonce::try_from(request.nonce.as_ref()).map_err(malformed)?;
         if request.unencrypted && self.state.files.cipher().is_active() {
             // The layer cannot read its rule about encryption from tables below the floor.
             self.state.check_floor().map_err(status)?;
@@ -360,8 +355,7 @@ impl RaftRpc for RaftService {
             }
             duplicate_identity::check_move(&self.gate.peers, node, &[], &record.control).await?;
         }
-        let node = self.peer_requests.join(returning, nonce, record, caller.public_key).await;
-        let node = node.map_err(status)?;
+        let node = self.peer_requests.join(returning, nonce, record, caller.public_key).await.map_err(status)?;
         let (_, members) = self.peer_requests.describe();
         Ok(Response::new(pb::JoinReply {
             cluster_id: self.gate.peers.identity.cluster.bytes().to_vec().into(),
