@@ -158,9 +158,7 @@ impl Maintenance {
 
     /// The index of the last entry that each member has stored; empty if this member is not the leader.
     fn stored_indexes(&self) -> Vec<u64> {
-        let metrics = self.proposer.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let replication = metrics.replication.clone().unwrap_or_default();
+        let replication = self.proposer.raft.metrics().borrow_watched().replication.clone().unwrap_or_default();
         replication.into_values().flatten().map(|id| id.index()).collect()
     }
 

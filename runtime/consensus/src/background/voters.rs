@@ -151,23 +151,11 @@ async fn execute(proposer: &LogProposer, step: Step) -> Result<(), String> {
         Step::PromoteTwo(pair) => return change(pair.into(), None).await,
         Step::Replace { old, new } => return change(vec![new], Some(old)).await,
         Step::Demote(node) => return change(Vec::new(), Some(node)).await,
-        Step::RemoveLearner(node) => {
-            let change = ChangeMembers::RemoveNodes(BTreeSet::from([node]));
-            raft.change_membership(change, true).await
-        }
-        Step::Deactivate(node) => {
-            return commit(proposer, Kind::Deactivate(Deactivate { node })).await;
-        }
-        Step::Forget(node) => {
-            return commit(proposer, Kind::Forget(Forget { node, retired: false })).await;
-        }
-        Step::Retire(node) => {
-            return commit(proposer, Kind::Forget(Forget { node, retired: true })).await;
-        }
-        Step::HandOver(next) => {
-            let asked = raft.trigger().transfer_leader(next).await;
-            return asked.map_err(|error| error.to_string());
-        }
+        Step::RemoveLearner(node) => raft.change_membership(ChangeMembers::RemoveNodes([node].into()), true).await,
+        Step::Deactivate(node) => return commit(proposer, Kind::Deactivate(Deactivate { node })).await,
+        Step::Forget(node) => return commit(proposer, Kind::Forget(Forget { node, retired: false })).await,
+        Step::Retire(node) => return commit(proposer, Kind::Forget(Forget { node, retired: true })).await,
+        Step::HandOver(next) => return raft.trigger().transfer_leader(next).await.map_err(|error| error.to_string()),
     };
     changed.map(drop).map_err(|error: RaftError<WriteError>| error.to_string())
 }
@@ -216,8 +204,7 @@ pub(crate) async fn remove(proposer: &LogProposer, node: u64) -> Result<(), Erro
 }
 
 async fn commit(proposer: &LogProposer, kind: Kind) -> Result<(), String> {
-    let committed = proposer.commit(kind).await;
-    committed.map(drop).map_err(|error| error.to_string())
+    proposer.commit(kind).await.map(drop).map_err(|error| error.to_string())
 }
 
 /// Chooses the next leader before this one shuts down.

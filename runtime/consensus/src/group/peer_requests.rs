@@ -96,9 +96,7 @@ impl PeerRequestHandler for MemberRequests {
                 let reason = format!("node {} {WAS_RETIRED}", node.get());
                 Err(Error::Retired { node, refusal: Box::new(Error::Refused { reason }) })
             }
-            ApplyResult::Applied | ApplyResult::AppliedAt(_) | ApplyResult::Commands(_) | ApplyResult::Announced(_) => {
-                Err(Error::OutcomeUnknown)
-            }
+            _ => Err(Error::OutcomeUnknown),
         }
     }
 
@@ -120,16 +118,12 @@ impl PeerRequestHandler for MemberRequests {
         let proposer = self.proposer.clone();
         match task::spawn(async move { proposer.commit(announce).await }).await.map_err(|_| Error::OutcomeUnknown)?? {
             ApplyResult::Announced(announced) => Ok(announced),
-            ApplyResult::Applied | ApplyResult::AppliedAt(_) | ApplyResult::Commands(_) | ApplyResult::Joined(_) => {
-                Err(Error::OutcomeUnknown)
-            }
+            _ => Err(Error::OutcomeUnknown),
         }
     }
 
     fn stored_by(&self, node: u64) -> Option<LogId> {
-        let metrics = self.proposer.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.replication.as_ref()?.get(&node).copied().flatten()
+        self.proposer.raft.metrics().borrow_watched().replication.as_ref()?.get(&node).copied().flatten()
     }
 
     fn describe(&self) -> (Option<Member>, Arc<[Member]>) {

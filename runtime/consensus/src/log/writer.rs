@@ -98,11 +98,10 @@ impl Writer {
         while let Some(first) = receive(&mut waiting).await {
             let mut batch = Batch::default();
             batch.push(first);
-            while batch.has_room() {
-                match waiting.try_recv() {
-                    Ok(next) => batch.push(next),
-                    Err(_) => break,
-                }
+            while batch.has_room()
+                && let Ok(next) = waiting.try_recv()
+            {
+                batch.push(next);
             }
             if simulation::has_bug(Bug::EarlyAcknowledgement)
                 && let Some(Write::Append { done, .. }) = batch.writes.first_mut()

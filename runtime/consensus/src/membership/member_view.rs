@@ -232,9 +232,7 @@ impl MemberView {
 
     /// The ids of all voters; during a change of voters, those of the old and the new set.
     pub(crate) fn voter_ids(&self) -> BTreeSet<u64> {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.membership_config.voter_ids().collect()
+        self.raft.server_metrics().borrow_watched().membership_config.voter_ids().collect()
     }
 
     pub(crate) fn status(&self) -> GroupStatus {

@@ -21,12 +21,8 @@ pub(super) fn view(voters: &[u64], learners: &[u64]) -> View {
         configs: vec![voters.iter().copied().collect()],
         learners: learners.iter().copied().collect(),
         active: all.clone().map(|node| (*node, true)).collect(),
-        aside: BTreeMap::new(),
         silent: all.clone().map(|node| (*node, Duration::ZERO)).collect(),
         caught_up: all.copied().collect(),
-        unfit: BTreeSet::new(),
-        departures: Departures::default(),
-        preferred: BTreeSet::new(),
         ..View::default()
     }
 }
@@ -181,10 +177,8 @@ impl Group {
             configs: self.configs.clone(),
             learners: self.nodes.difference(&voting).copied().collect(),
             active: self.active.clone(),
-            aside: BTreeMap::new(),
             silent: self.nodes.iter().map(|node| (*node, silence(node))).collect(),
             caught_up: self.nodes.intersection(alive).copied().collect(),
-            unfit: BTreeSet::new(),
             departures: self.departures.clone(),
             preferred: self.preferred.clone(),
             ..View::default()

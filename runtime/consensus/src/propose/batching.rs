@@ -58,10 +58,7 @@ pub(crate) async fn run<R: Send + 'static>(
     limits: Limits,
 ) {
     let slots = Arc::new(Semaphore::new(limits.entries_in_flight_max));
-    loop {
-        let Some(first) = waiting.recv().await else {
-            return;
-        };
+    while let Some(first) = waiting.recv().await {
         let Ok(slot) = Arc::clone(&slots).acquire_owned().await else {
             return;
         };
@@ -73,10 +70,10 @@ pub(crate) async fn run<R: Send + 'static>(
 fn gather<R>(first: Proposal<R>, waiting: &mut mpsc::Receiver<Proposal<R>>, limits: &Limits) -> Vec<Proposal<R>> {
     let mut bytes = first.body.len();
     let mut batch = vec![first];
-    while batch.len() < limits.commands_per_entry_max && bytes < limits.entry_bytes_max {
-        let Ok(next) = waiting.try_recv() else {
-            break;
-        };
+    while batch.len() < limits.commands_per_entry_max
+        && bytes < limits.entry_bytes_max
+        && let Ok(next) = waiting.try_recv()
+    {
         bytes += next.body.len();
         batch.push(next);
     }
@@ -115,15 +112,10 @@ type Replies<R> = Vec<(Option<Epoch>, oneshot::Sender<Result<R, Error>>)>;
 
 /// Sends each caller its outcome. Callers that dropped their future are ignored.
 fn send_replies<R: Send + 'static>(replies: Replies<R>, outcome: Result<ApplyResult, Error>) {
-    let outcomes = match outcome {
-        Ok(ApplyResult::Commands(outcomes)) => {
-            outcomes.downcast::<Vec<Outcome<R>>>().map_err(|_| Error::OutcomeUnknown)
-        }
-        Ok(ApplyResult::Applied | ApplyResult::AppliedAt(_) | ApplyResult::Joined(_) | ApplyResult::Announced(_)) => {
-            Err(Error::OutcomeUnknown)
-        }
-        Err(error) => Err(error),
-    };
+    let outcomes = outcome.and_then(|applied| match applied {
+        ApplyResult::Commands(outcomes) => outcomes.downcast::<Vec<Outcome<R>>>().map_err(|_| Error::OutcomeUnknown),
+        _ => Err(Error::OutcomeUnknown),
+    });
     match outcomes {
         Ok(outcomes) => {
             for ((asked, reply), outcome) in replies.into_iter().zip(*outcomes) {

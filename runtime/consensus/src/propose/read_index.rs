@@ -119,13 +119,9 @@ impl LeaderReadIndex {
         let clock: &Clock = &self.proposer.clock;
         let began = clock.now();
         loop {
-            let outcome = self.ask_leader().await;
-            let passing = match &outcome {
-                Ok(_) => return outcome,
-                Err(error) => matches!(error, Error::NotLeader { .. } | Error::Retry { .. }),
-            };
-            if !passing {
-                return outcome;
+            match self.ask_leader().await {
+                Err(Error::NotLeader { .. } | Error::Retry { .. }) => {}
+                outcome => return outcome,
             }
             let waited = clock.now().since(began);
             if self.proposer.member_view.leader_id().is_some_and(|leader| self.is_unreachable(leader)) {
