@@ -33,10 +33,7 @@ pub struct Admission {
 }
 
 /// A permit to run one request; released when dropped.
-#[derive(Debug)]
-pub struct RequestPermit {
-    _permit: CapacityGuard<Option<Holder>>,
-}
+pub type RequestPermit = CapacityGuard<Option<Holder>>;
 
 impl Admission {
     /// Allows `permits_max` concurrent requests, and `waiting_max` more that wait at most `wait_max` each.
@@ -80,7 +77,7 @@ impl Admission {
     /// many requests are waiting, or if this request has waited too long.
     pub async fn admit_for(&self, holder: Option<Holder>) -> Result<RequestPermit, RpcError> {
         let permit = self.clock.timeout(self.wait_max, self.permits.take(holder, self.weight)).await;
-        permit.flatten().map(|permit| RequestPermit { _permit: permit }).ok_or_else(|| busy(TAKEN))
+        permit.flatten().ok_or_else(|| busy(TAKEN))
     }
 
     /// The number of waiting requests, or of running requests if the lane allows no waiting.
@@ -105,7 +102,7 @@ impl Admission {
 
     /// Returns a permit if one is free now, no request waits, and `holder` is within its share.
     pub fn try_admit_for(&self, holder: Option<Holder>) -> Option<RequestPermit> {
-        Some(RequestPermit { _permit: self.permits.try_take(&holder, self.weight)? })
+        self.permits.try_take(&holder, self.weight)
     }
 }
 

@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use crate::metrics::Usage;
 
 /// A fair queue for a shared capacity. Clones refer to the same queue.
+#[derive(Clone)]
 pub struct FairQueue<H: Ord + Clone>(Arc<Mutex<State<H>>>);
 
 struct State<H: Ord + Clone> {
@@ -50,12 +51,6 @@ pub struct CapacityGuard<H: Ord + Clone> {
     turns: FairQueue<H>,
     holder: H,
     units: u64,
-}
-
-impl<H: Ord + Clone> Clone for FairQueue<H> {
-    fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
-    }
 }
 
 impl<H: Ord + Clone> FairQueue<H> {
@@ -137,13 +132,12 @@ impl<H: Ord + Clone> FairQueue<H> {
         if state.waiting_max == 0 {
             return Usage { used: state.units - state.free, limit: state.units };
         }
-        let waiting: usize = state.waiting.values().map(VecDeque::len).sum();
-        Usage { used: waiting as u64, limit: state.waiting_max as u64 }
+        Usage { used: state.queued() as u64, limit: state.waiting_max as u64 }
     }
 
     /// How many requests wait.
     pub fn queued(&self) -> u64 {
-        self.0.lock().waiting.values().map(|waiters| waiters.len() as u64).sum()
+        self.0.lock().queued() as u64
     }
 
     /// The capacity that is free now.
@@ -200,10 +194,13 @@ impl<H: Ord + Clone> State<H> {
         self.order.retain(|holder| waiting.contains_key(holder));
     }
 
+    fn queued(&self) -> usize {
+        self.waiting.values().map(VecDeque::len).sum()
+    }
+
     fn may_wait(&self, holder: &H) -> bool {
-        let all: usize = self.waiting.values().map(VecDeque::len).sum();
         let own = self.waiting.get(holder).map_or(0, VecDeque::len);
-        all < self.waiting_max && own < self.waiting_of_one_max
+        self.queued() < self.waiting_max && own < self.waiting_of_one_max
     }
 
     /// Evicts the newest waiting request from the longest queue, if that queue has at least two more requests than the

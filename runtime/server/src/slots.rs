@@ -281,13 +281,7 @@ impl ConnectionSlots {
             let freed = self.0.freed.notified();
             match self.try_acquire(&source) {
                 Ok((number, end)) => {
-                    return ConnectionSlot {
-                        is_probe: AtomicBool::new(false),
-                        slots: self.clone(),
-                        number,
-                        address,
-                        end,
-                    };
+                    return ConnectionSlot { is_probe: false.into(), slots: self.clone(), number, address, end };
                 }
                 Err(wait_max) => {
                     let _ = self.0.clock.timeout(wait_max, freed).await;
@@ -516,19 +510,15 @@ impl ConnectionSlot {
     /// While `is_busy` returns true, the connection is evicted only after its holder's idle connections. `is_busy` must
     /// not block.
     pub fn busy_while(&self, is_busy: impl Fn() -> bool + Send + 'static) {
-        let mut state = self.slots.0.state.lock();
-        let State { unauthenticated, principals, members, .. } = &mut *state;
-        let kinds = [unauthenticated, principals, members];
-        if let Some(open) = kinds.into_iter().find_map(|kind| kind.open.get_mut(&self.number)) {
+        if let Some(open) = self.slots.0.state.lock().connection(self.number) {
             open.is_busy = Box::new(is_busy);
         }
     }
 
     /// The owner of the connection.
     pub fn holder(&self) -> Holder {
-        let state = self.slots.0.state.lock();
-        let kinds = [&state.principals, &state.members];
-        let open = kinds.into_iter().find_map(|kind| kind.open.get(&self.number));
+        let mut state = self.slots.0.state.lock();
+        let open = state.connection(self.number);
         open.map_or_else(|| Holder::Source(network_of(&self.address)), |open| open.holder.clone())
     }
 
@@ -568,8 +558,7 @@ impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         let inner = &self.slots.0;
         let mut state = inner.state.lock();
-        let State { unauthenticated, principals, members, .. } = &mut *state;
-        for kind in [unauthenticated, principals, members] {
+        if let Some(kind) = state.kind_of(self.number) {
             kind.remove(self.number);
         }
         inner.update_counts(&state);

@@ -64,11 +64,18 @@ type Call = dyn Fn(Request<Body>) -> BoxFuture<Response<Body>, Infallible> + Sen
 /// One service of a server.
 pub(super) struct Route {
     /// Whether callers need a certificate of the installation.
-    pub(super) for_members: bool,
-    pub(super) call: Box<Call>,
+    for_members: bool,
+    call: Box<Call>,
 }
 
 impl Route {
+    pub(super) fn new<F>(for_members: bool, call: impl Fn(Request<Body>) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Response<Body>, Infallible>> + Send + 'static,
+    {
+        Self { for_members, call: Box::new(move |request| Box::pin(call(request))) }
+    }
+
     async fn call(&self, request: Request<Body>) -> Response<Body> {
         let Ok(response) = (self.call)(request).await;
         response

@@ -75,13 +75,13 @@ impl Routes {
         Self { revoked_keys, ..self }
     }
 
-    fn add<S: GrpcService>(mut self, service: S, for_members: bool) -> Self {
-        let call = move |request: Request<Body>| -> BoxFuture<Response<Body>, Infallible> {
-            // Generated services are always ready: their `poll_ready` is `Ok(())`.
-            Box::pin(service.clone().call(request))
-        };
-        let route = Route { for_members, call: Box::new(call) };
-        Arc::make_mut(&mut self.services).insert(S::NAME, Arc::new(route));
+    fn add<S: GrpcService>(self, service: S, for_members: bool) -> Self {
+        // Generated services are always ready: their `poll_ready` is `Ok(())`.
+        self.with_route(S::NAME, Route::new(for_members, move |request| service.clone().call(request)))
+    }
+
+    pub(super) fn with_route(mut self, name: &'static str, route: Route) -> Self {
+        Arc::make_mut(&mut self.services).insert(name, Arc::new(route));
         self
     }
 }

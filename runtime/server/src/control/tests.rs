@@ -27,6 +27,7 @@ use tonic::server::NamedService;
 use tonic::transport::Channel;
 use tonic_prost::ProstCodec;
 
+use super::messages::Route;
 use super::{Limits, Peer, Routes, serve};
 
 /// Answers every call with the role that the peer's certificate proves. For a gateway, the answer instead lists the
@@ -64,28 +65,11 @@ impl<const INTERNAL: bool> Service<Request<Body>> for WhoAmI<INTERNAL> {
 }
 
 /// Answers every call with the message that the caller sent.
-#[derive(Clone)]
-struct Echo;
-
-impl NamedService for Echo {
-    const NAME: &'static str = "dbfs.files.v1.Files";
-}
-
-impl Service<Request<Body>> for Echo {
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<Response<Body>, Infallible>;
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        Box::pin(async move {
-            let echo = tower::service_fn(async |request: tonic::Request<SealRequest>| {
-                Ok::<_, tonic::Status>(tonic::Response::new(request.into_inner()))
-            });
-            Ok(tonic::server::Grpc::new(ProstCodec::<SealRequest, SealRequest>::default()).unary(echo, request).await)
-        })
-    }
+async fn echo(request: Request<Body>) -> Result<Response<Body>, Infallible> {
+    let echo = tower::service_fn(async |request: tonic::Request<SealRequest>| {
+        Ok::<_, tonic::Status>(tonic::Response::new(request.into_inner()))
+    });
+    Ok(tonic::server::Grpc::new(ProstCodec::<SealRequest, SealRequest>::default()).unary(echo, request).await)
 }
 
 struct Fixture {
@@ -108,17 +92,17 @@ impl Fixture {
         let listener = Network::tcp(None).bind("127.0.0.1:0").await.unwrap();
         let address = listener.address();
         let shutdown = Shutdown::new();
-        let serving = serve(
-            listener,
-            Reloadable::new(identity.server_config(ALPN_CONTROL).unwrap()),
-            Routes::new().with(WhoAmI::<false>).with_internal(WhoAmI::<true>).with(Echo),
-            clients,
-            shutdown.clone(),
-            Clock::real(),
-            limits,
-        );
+        let routes = Routes::new().with(WhoAmI::<false>).with_internal(WhoAmI::<true>);
+        let routes = routes.with_route("dbfs.files.v1.Files", Route::new(false, echo));
+        let tls = Reloadable::new(identity.server_config(ALPN_CONTROL).unwrap());
+        let serving = serve(listener, tls, routes, clients, shutdown.clone(), Clock::real(), limits);
         let server = task::spawn(async move { serving.await.unwrap() });
         Self { directory, address, shutdown, server }
+    }
+
+    fn anonymous(&self) -> rustls::ClientConfig {
+        let ca = std::fs::read_to_string(self.directory.path().join("ca.pem")).unwrap();
+        tls::client_config(&ca, ALPN_CONTROL).unwrap()
     }
 
     fn channel(&self, with_certificate: bool, role: &Role) -> Channel {
@@ -126,8 +110,7 @@ impl Fixture {
             let identity = Identity::load(&self.directory.path().join("s")).unwrap();
             identity.client_config(ALPN_CONTROL).unwrap()
         } else {
-            let ca = std::fs::read_to_string(self.directory.path().join("ca.pem")).unwrap();
-            tls::client_config(&ca, ALPN_CONTROL).unwrap()
+            self.anonymous()
         };
         connect(&Network::tcp(None), &self.address, role, Arc::new(config)).unwrap()
     }
@@ -191,8 +174,7 @@ fn with_slots(unauthenticated_max: usize) -> Limits {
 #[tokio::test]
 async fn untrusted_certificate_is_distinguished_from_an_unreachable_server() {
     let (fixture, other) = (Fixture::start(Limits::default()).await, Fixture::start(Limits::default()).await);
-    let ca = std::fs::read_to_string(fixture.directory.path().join("ca.pem")).unwrap();
-    let config = Arc::new(tls::client_config(&ca, ALPN_CONTROL).unwrap());
+    let config = Arc::new(fixture.anonymous());
     let network = Network::tcp(None);
     let foreign = connect(&network, &other.address, &Role::Supernode, Arc::clone(&config)).unwrap();
     let wrong_role = fixture.channel(false, &Role::Chunkserver("alpha".to_owned()));
@@ -326,14 +308,10 @@ async fn silent_connections_block_neither_peers_nor_shutdown() {
 async fn old_connection_is_replaced_with_one_that_uses_the_current_trust() {
     let limits = Limits { connection_age_max: Duration::from_millis(50), ..Limits::default() };
     let (fixture, other) = (Fixture::start(limits).await, Fixture::start(Limits::default()).await);
-    let config = |fixture: &Fixture| {
-        let ca = std::fs::read_to_string(fixture.directory.path().join("ca.pem")).unwrap();
-        tls::client_config(&ca, ALPN_CONTROL).unwrap()
-    };
-    let trust = Reloadable::new(config(&fixture));
+    let trust = Reloadable::new(fixture.anonymous());
     let channel = connect(&Network::tcp(None), &fixture.address, &Role::Supernode, trust.clone()).unwrap();
     assert_eq!(call(&channel, "/test.WhoAmI/Ask").await.message(), "client");
-    trust.replace(config(&other));
+    trust.replace(other.anonymous());
     while RpcError::from(call(&channel, "/test.WhoAmI/Ask").await).code != "E_UNTRUSTED" {
         tokio::task::yield_now().await;
     }

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{ConnectionSlot, Holder, HolderUsage, Inner, SlotPool, State};
+use super::{ConnectionSlot, Inner, OpenConnection, SlotPool, State};
 
 /// Bytes that are charged to a connection until this is dropped.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ impl ConnectionSlot {
     /// How many times the connection's memory charge has changed; `None` if it holds no memory.
     fn charge_change_count(&self) -> Option<u64> {
         let mut state = self.slots.0.state.lock();
-        let open = state.kind_of(self.number)?.open.get(&self.number)?;
+        let open = state.connection(self.number)?;
         (open.bytes > 0).then_some(open.bytes_changes)
     }
 
@@ -91,9 +91,13 @@ impl Drop for HeldBytes {
 
 impl State {
     /// The kind of an open connection.
-    fn kind_of(&mut self, number: u64) -> Option<&mut SlotPool> {
+    pub(super) fn kind_of(&mut self, number: u64) -> Option<&mut SlotPool> {
         let State { unauthenticated, principals, members, .. } = self;
         [principals, members, unauthenticated].into_iter().find(|kind| kind.open.contains_key(&number))
+    }
+
+    pub(super) fn connection(&mut self, number: u64) -> Option<&mut OpenConnection> {
+        self.kind_of(number)?.open.get_mut(&number)
     }
 }
 
@@ -109,12 +113,11 @@ impl SlotPool {
         while self.bytes.saturating_add(bytes) > self.bytes_max {
             // Evict only from a holder that uses more memory than the requester will use once `bytes` are charged.
             // Otherwise two holders would keep evicting each other.
-            let Some(largest) =
-                self.largest_memory_holder().filter(|(_, held)| held.bytes > own).map(|(most, _)| most.clone())
-            else {
+            let largest = self.held.iter().max_by_key(|(_, held)| held.bytes);
+            let Some((largest, _)) = largest.filter(|(_, held)| held.bytes > own) else {
                 return false;
             };
-            let of_largest = self.open.iter().filter(|(_, open)| open.holder == largest);
+            let of_largest = self.open.iter().filter(|(_, open)| open.holder == *largest);
             let first = of_largest.max_by_key(|(_, open)| open.bytes).map(|(number, _)| *number);
             if !first.is_some_and(|first| inner.evict_connection(self, first)) {
                 return false;
@@ -122,10 +125,6 @@ impl SlotPool {
         }
         self.change_bytes(number, |held| held + bytes);
         true
-    }
-
-    fn largest_memory_holder(&self) -> Option<(&Holder, &HolderUsage)> {
-        self.held.iter().max_by_key(|(_, held)| held.bytes)
     }
 
     fn change_bytes(&mut self, number: u64, change: impl FnOnce(u64) -> u64) {

@@ -1,20 +1,12 @@
 //! Tests of the eviction order, with a manual clock.
 
-use std::task::{Context, Poll, Waker};
+use futures::FutureExt;
 
 use super::*;
 use common::time::ManualTime;
 
 const ANNA: UserId = UserId::new(1);
 const BERT: UserId = UserId::new(2);
-
-/// Polls a future once.
-fn poll_once<F: Future>(future: F) -> Option<F::Output> {
-    match std::pin::pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
-        Poll::Ready(output) => Some(output),
-        Poll::Pending => None,
-    }
-}
 
 fn slots(count_max: usize, time: &ManualTime) -> ConnectionSlots {
     let limits = ConnectionLimits {
@@ -29,7 +21,13 @@ fn slots(count_max: usize, time: &ManualTime) -> ConnectionSlots {
 
 /// Takes a slot for a connection from `host`, if one is free or can be freed at once.
 fn enter(slots: &ConnectionSlots, host: u8) -> Option<ConnectionSlot> {
-    poll_once(slots.acquire(format!("10.0.0.{host}:7")))
+    slots.acquire(format!("10.0.0.{host}:7")).now_or_never()
+}
+
+/// Takes a slot for a connection of `principal`, if the principal is admitted.
+fn enter_as(slots: &ConnectionSlots, principal: UserId) -> Option<ConnectionSlot> {
+    let slot = enter(slots, 1).unwrap();
+    slot.admit_principal(principal).then_some(slot)
 }
 
 fn begin_handshake(slot: &ConnectionSlot) {
@@ -64,9 +62,9 @@ fn a_handshake_that_has_begun_keeps_its_slot_for_a_while() {
     begin_handshake(&first);
     begin_handshake(&second);
     let mut waiting = std::pin::pin!(slots.acquire("10.0.0.1:7".to_owned()));
-    assert!(poll_once(waiting.as_mut()).is_none());
+    assert!(waiting.as_mut().now_or_never().is_none());
     time.advance(PATIENCE);
-    let third = poll_once(waiting.as_mut()).unwrap();
+    let third = waiting.as_mut().now_or_never().unwrap();
     assert_eq!(eviction_flags(&[&first, &second]), [true, false]);
     begin_handshake(&third);
     let fourth = enter(&slots, 1).unwrap();
@@ -74,9 +72,9 @@ fn a_handshake_that_has_begun_keeps_its_slot_for_a_while() {
     begin_handshake(&fourth);
     // A slot that becomes free also ends the wait.
     let mut waiting = std::pin::pin!(slots.acquire("10.0.0.1:7".to_owned()));
-    assert!(poll_once(waiting.as_mut()).is_none());
+    assert!(waiting.as_mut().now_or_never().is_none());
     drop(third);
-    assert!(poll_once(waiting.as_mut()).is_some() && !fourth.end().is_triggered());
+    assert!(waiting.as_mut().now_or_never().is_some() && !fourth.end().is_triggered());
 }
 
 #[test]
@@ -100,10 +98,7 @@ fn unauthenticated_clients_take_no_slot_of_principals_or_members() {
 fn principal_is_limited_to_its_share_and_evicted_for_smaller_holders() {
     let time = ManualTime::default();
     let slots = slots(4, &time);
-    let of = |principal| {
-        let slot = enter(&slots, 1).unwrap();
-        slot.admit_principal(principal).then_some(slot)
-    };
+    let of = |principal| enter_as(&slots, principal);
     let annas: Vec<ConnectionSlot> = (0..3).map(|_| of(ANNA).unwrap()).collect();
     assert!(of(ANNA).is_none(), "one user may have 3 of the 4 slots");
     let first = of(BERT).unwrap();
@@ -119,11 +114,7 @@ fn principal_is_limited_to_its_share_and_evicted_for_smaller_holders() {
 fn idle_connections_of_a_holder_are_evicted_before_busy_ones() {
     let time = ManualTime::default();
     let slots = slots(4, &time);
-    let of = |principal| {
-        let slot = enter(&slots, 1).unwrap();
-        assert!(slot.admit_principal(principal));
-        slot
-    };
+    let of = |principal| enter_as(&slots, principal).unwrap();
     let annas = [of(ANNA), of(ANNA), of(ANNA)];
     annas[0].busy_while(|| true);
     let _berts = [of(BERT), of(BERT)];
@@ -152,10 +143,7 @@ fn overload_ends_when_a_quarter_of_the_slots_is_free() {
 fn largest_memory_holder_is_evicted_when_memory_runs_out() {
     let time = ManualTime::default();
     let slots = slots(8, &time);
-    let of = |principal| {
-        let slot = Arc::new(enter(&slots, 1).unwrap());
-        slot.admit_principal(principal).then_some(slot).unwrap()
-    };
+    let of = |principal| Arc::new(enter_as(&slots, principal).unwrap());
     let (annas, bert, third) = ([of(ANNA), of(ANNA)], of(BERT), of(UserId::new(3)));
     let mut most = annas[0].hold(40).unwrap();
     let rest = annas[1].hold(35).unwrap();
@@ -178,7 +166,7 @@ fn peer_that_stops_reading_its_reply_is_detected_as_stalled() {
     let mut stalls = std::pin::pin!(slot.stalls(limit));
     let mut is_over = || {
         time.advance(limit);
-        poll_once(stalls.as_mut()).is_some()
+        stalls.as_mut().now_or_never().is_some()
     };
     assert!(!is_over() && !is_over(), "no reply is pending");
     let mut reply = slot.hold(10).unwrap();

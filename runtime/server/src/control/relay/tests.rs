@@ -1,9 +1,7 @@
 //! Calls a group of control servers over loopback, with real certificates, while the caller's links are cut.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use common::error::Kind;
@@ -20,12 +18,9 @@ use tokio::io::{AsyncReadExt, copy_bidirectional, duplex};
 use tokio::net::TcpSocket;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tonic::body::Body;
-use tonic::codegen::http::{Request, Response};
-use tonic::codegen::{BoxFuture, Service};
-use tonic::server::NamedService;
 
 use super::*;
+use crate::control::messages::Route;
 use crate::control::{Limits, Peer, Routes, serve};
 use crate::slots::network_of;
 
@@ -74,35 +69,17 @@ impl Transport for CallerNetwork {
 }
 
 /// Redirects to the leader. The leader describes the caller, in an error that is not retried.
-#[derive(Clone)]
-struct Member {
-    other_leader: Option<String>,
-    answers: Arc<AtomicUsize>,
-}
-
-impl NamedService for Member {
-    const NAME: &'static str = "test.Member";
-}
-
-impl Service<Request<Body>> for Member {
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<Response<Body>, Infallible>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        self.answers.fetch_add(1, Ordering::Relaxed);
+fn member_route(other_leader: Option<String>, answers: Arc<AtomicUsize>) -> Route {
+    Route::new(false, move |request| {
+        answers.fetch_add(1, Ordering::Relaxed);
         let peer = request.extensions().get::<Peer>().unwrap();
         let caller = format!("{}, internal: {}", network_of(peer.address()), peer.is_internal());
-        let answer = match self.other_leader.clone() {
+        let answer = match other_leader.clone() {
             None => RpcError::new(Kind::Conflict, "E_TEST", caller),
             leader => RpcError::not_leader(leader),
         };
-        Box::pin(std::future::ready(Ok(tonic::Status::from(answer).into_http())))
-    }
+        std::future::ready(Ok(tonic::Status::from(answer).into_http()))
+    })
 }
 
 struct Members {
@@ -152,7 +129,7 @@ impl Fixture {
             let listener = Network::tcp(None).bind("127.0.0.1:0").await.unwrap();
             let other_leader = committed.lock().first().cloned();
             committed.lock().push(listener.address());
-            let mut routes = Routes::new().with(Member { other_leader, answers: Arc::clone(&answers) });
+            let mut routes = Routes::new().with_route("test.Member", member_route(other_leader, Arc::clone(&answers)));
             let counts = ConnectionCounts::default();
             tunnels.push(counts.clone());
             if has_tunnels {
