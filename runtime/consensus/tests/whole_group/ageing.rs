@@ -4,16 +4,15 @@ use dbfs_consensus::MemberOrder;
 use dbfs_tests::eventually;
 
 use crate::orders::{id, order};
-use crate::support::{Node, addresses, cluster, propose_somewhere, running, set, times, voters};
+use crate::support::{Node, cluster, propose_somewhere, running, set, times, voters};
 
 /// Simulates decades of operation: the original members and the next 30 are all replaced.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn group_survives_repeated_replacement_of_all_members() {
     const REPLACEMENTS: u64 = 34;
-    let (installation, mut nodes) = cluster(3, |_| {}).await;
+    let (_installation, mut nodes) = cluster(3, |_| {}).await;
     for number in 1..=REPLACEMENTS {
-        let mut new = Node::new(&installation, &format!("new-{number}")).await;
-        new.settings.join = addresses(&nodes);
+        let mut new = Node::joiner(&nodes, &format!("new-{number}"), |_| {}).await;
         new.start().await;
         nodes.push(new);
         let old = id(&nodes[0]);

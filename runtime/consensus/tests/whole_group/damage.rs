@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use crate::orders::order;
 use crate::support::{
-    Node, Set, cluster, copy_directory, leader, propose_somewhere, retry_read, run_for, running, set,
-    set_join_addresses, times, voters,
+    Node, Set, cluster, leader, propose_somewhere, retry_read, run_for, running, set, set_join_addresses, times, voters,
 };
 use dbfs_consensus::{Error, GroupStatus, MemberOrder, Restored, Settings, restore_member};
 use dbfs_tests::eventually;
@@ -67,8 +66,7 @@ async fn a_member_with_damaged_data_fetches_it_from_the_others() {
         nodes[at].group().propose(set("k")).await.unwrap();
         eventually("all vote", async || is_voter(&nodes, at, id)).await;
         nodes[lost].stop().await;
-        let old = nodes[lost].directory().with_extension(format!("old-{number}"));
-        copy_directory(&nodes[lost].directory(), &old);
+        let old = nodes[lost].save(&format!("old-{number}"));
         lose(&nodes[lost].directory());
         let before = nodes[at].group().status().applied.get();
         nodes[lost].start().await;
@@ -80,8 +78,7 @@ async fn a_member_with_damaged_data_fetches_it_from_the_others() {
 
         // The old copy of the directory is refused, even if the leader does not know how much the member had stored.
         nodes[lost].stop().await;
-        nodes[at].cut_off().await;
-        nodes[at].start().await;
+        nodes[at].restart().await;
         leader(&nodes).await;
         let own = std::mem::replace(&mut nodes[lost].settings.directory, old);
         let refused = nodes[lost].try_start().await.unwrap_err();
@@ -113,7 +110,7 @@ async fn damage_pages_and_heal(scrub_period: Duration, reads: bool) {
     if reads {
         assert!(group.scan_local(read).await.is_err());
     }
-    eventually("the member fails", async || group.status().fatal.is_some()).await;
+    nodes[lost].failure().await;
     nodes[lost].stop().await;
     nodes[lost].start().await;
     let read = retry_read(async || nodes[lost].group().scan(read).await).await;
@@ -139,8 +136,7 @@ async fn a_member_that_meets_damage_while_raft_starts_heals_at_its_next_start() 
     let lost = (leader(&nodes).await + 1) % 3;
     let directory = nodes[lost].directory();
     nodes[lost].stop().await;
-    let earlier = directory.with_extension("earlier");
-    copy_directory(&directory, &earlier);
+    let earlier = nodes[lost].save("earlier");
     nodes[lost].start().await;
     for number in 0..50 {
         let at = leader(&nodes).await;
@@ -166,15 +162,13 @@ async fn a_member_that_meets_damage_while_raft_starts_heals_at_its_next_start() 
 async fn a_founder_that_fetches_its_log_does_not_elect_itself() {
     let cuts = Cuts::default();
     let tune = |settings: &mut Settings| settings.network = cuts.network(&settings.record.control);
-    let (installation, mut nodes) = cluster(1, tune).await;
+    let (_installation, mut nodes) = cluster(1, tune).await;
     for number in 0..100 {
         let value = vec![number; 200_000];
         nodes[0].group().propose(Set { key: format!("key-{number}"), value }).await.unwrap();
     }
     for name in ["n2", "n3"] {
-        let mut node = Node::new(&installation, name).await;
-        node.settings.join = vec![nodes[0].address.clone()];
-        tune(&mut node.settings);
+        let mut node = Node::joiner(&nodes[..1], name, tune).await;
         node.start().await;
         nodes.push(node);
     }
@@ -208,8 +202,7 @@ async fn member_that_lost_its_log_tail_does_not_vote() {
     let (cut, behind) = ((at + 1) % 3, (at + 2) % 3);
     nodes[behind].stop().await;
     nodes[cut].stop().await;
-    let earlier = nodes[cut].directory().with_extension("earlier");
-    copy_directory(&nodes[cut].directory(), &earlier);
+    let earlier = nodes[cut].save("earlier");
     nodes[cut].start().await;
     propose_somewhere(&running(&nodes), set("k")).await;
     nodes[cut].cut_off().await;
@@ -235,8 +228,7 @@ async fn member_restored_from_a_backup_does_not_elect_a_stale_leader() {
     let (restored, behind) = ((at + 1) % 3, (at + 2) % 3);
     nodes[behind].stop().await;
     nodes[restored].stop().await;
-    let backup = nodes[restored].directory().with_extension("backup");
-    copy_directory(&nodes[restored].directory(), &backup);
+    let backup = nodes[restored].save("backup");
     nodes[restored].start().await;
     propose_somewhere(&running(&nodes), set("k")).await;
     nodes[restored].cut_off().await;

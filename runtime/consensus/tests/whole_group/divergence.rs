@@ -1,13 +1,13 @@
 //! Members whose history or tables contradict those of the majority.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use common::checksum::crc64;
 use common::encryption::Cipher;
 use dbfs_consensus::copied::has_diverged;
-use dbfs_consensus::{Settings, derived};
+use dbfs_consensus::derived;
 use dbfs_tests::eventually;
 use dbfs_tests::partition::Cuts;
 use prost::Message;
@@ -16,7 +16,9 @@ use proto::raft::v1::{Envelope, InspectRequest, LogId};
 use proto::raft_log::v1::{Command, Commands, Entry, entry::Kind};
 use tokio::time::{sleep, timeout};
 
-use crate::support::{Node, cluster, copy_directory, count, leader, propose_somewhere, running, set, times};
+use crate::support::{
+    Node, cluster, copy_directory, count, leader, propose_somewhere, running, set, times, without_elections,
+};
 
 async fn write(nodes: &[Node], key: &str, commands: u32) {
     for _ in 0..commands {
@@ -34,12 +36,6 @@ async fn restart(nodes: &mut [Node], wanted: [usize; 2]) {
     }
 }
 
-fn save(node: &Node) -> PathBuf {
-    let copy = node.directory().with_extension("copy");
-    copy_directory(&node.directory(), &copy);
-    copy
-}
-
 fn roll_back(node: &Node, copy: &Path) {
     std::fs::remove_dir_all(node.directory()).unwrap();
     copy_directory(copy, &node.directory());
@@ -49,7 +45,7 @@ fn roll_back(node: &Node, copy: &Path) {
 /// Both histories begin with an election from the same state, so they use the same term.
 async fn fork(nodes: &mut [Node], terms: u32, commands: u32) {
     futures::future::join_all(nodes.iter_mut().map(Node::cut_off)).await;
-    let copy = save(&nodes[1]);
+    let copy = nodes[1].save("copy");
     for _ in 0..terms {
         restart(nodes, [0, 1]).await;
         write(nodes, "lost", commands).await;
@@ -171,12 +167,6 @@ fn append_forgotten_entry(node: &Node, is_committed: bool) {
     }
 }
 
-/// Keeps the first leader in office on a busy machine.
-fn without_elections(settings: &mut Settings) {
-    settings.timings.election_min = Duration::from_secs(20);
-    settings.timings.election_max = Duration::from_secs(40);
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn entry_that_a_running_leader_has_forgotten_is_found_whether_applied_or_not() {
     for is_committed in [true, false] {
@@ -199,7 +189,7 @@ async fn follower_that_is_rolled_back_past_its_startup_checks_stops() {
     })
     .await;
     nodes[1].stop().await;
-    let copy = save(&nodes[1]);
+    let copy = nodes[1].save("copy");
     nodes[1].start().await;
     // The leader needs the acknowledgements of member 1 for these commands.
     nodes[2].stop().await;
@@ -246,7 +236,7 @@ async fn failed_member_no_longer_answers_with_its_history() {
     assert!(reply.into_inner().applied.is_some());
 
     group.propose(set("break")).await.unwrap_err();
-    eventually("the member to fail", async || group.status().fatal).await;
+    nodes[0].failure().await;
     let refusal = caller.inspect(request).await.unwrap_err();
     assert!(refusal.message().contains("this member failed"), "{refusal:?}");
 }

@@ -24,7 +24,7 @@ async fn interrupted_snapshots_reach_members_with_another_key_or_none() {
         (settings.limits.snapshot_entries, settings.limits.log_keep_entries) = (20, 2);
         settings.network = cuts.network(&settings.record.control);
     };
-    let (installation, nodes) = cluster(1, |settings| tune(settings, Some("a"))).await;
+    let (_installation, nodes) = cluster(1, |settings| tune(settings, Some("a"))).await;
     let group = nodes[0].group();
     group.propose(Set { key: "large".to_owned(), value: MARKER.repeat(120_000) }).await.unwrap();
     eventually("the log is purged", async || {
@@ -35,9 +35,7 @@ async fn interrupted_snapshots_reach_members_with_another_key_or_none() {
     .await;
     let mut joiners = Vec::new();
     for (name, key) in [("n2", Some("b")), ("n3", None)] {
-        let mut joiner = Node::new(&installation, name).await;
-        joiner.settings.join = vec![nodes[0].address.clone()];
-        tune(&mut joiner.settings, key);
+        let mut joiner = Node::joiner(&nodes, name, |settings| tune(settings, key)).await;
         cuts.break_after(&nodes[0].address, &joiner.address, 2 << 20);
         joiner.start().await;
         let applied = group.status().applied;

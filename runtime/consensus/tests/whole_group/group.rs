@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    Counters, Installation, Node, addresses, cluster, cut_off_all, epoch, leader, propose_somewhere, running, set,
-    set_join_addresses, start_all, times, voters,
+    Counters, Installation, Node, addresses, cluster, cut_off_all, leader, propose_somewhere, running, set,
+    set_join_addresses, start_all, times, voters, without_elections,
 };
 use common::ids::{Epoch, NodeId};
 use common::net::{Greeting, Listen, Network, reject_connections_until};
@@ -65,14 +65,14 @@ async fn read_on_any_member_sees_acknowledged_writes() {
 async fn failover_elects_a_new_leader_and_fences_the_old_epoch() {
     let (_installation, mut nodes) = cluster(3, |_| {}).await;
     let at = leader(&nodes).await;
-    let old = epoch(&nodes[at].group().status());
+    let old = nodes[at].group().status().epoch.unwrap();
     let done = nodes[at].group().propose_in(old, set("k")).await.unwrap();
     assert_eq!(done.epoch, old.get());
     let before = done.now;
     nodes[at].cut_off().await;
     let next = leader(&nodes).await;
     assert_ne!(next, at);
-    let new = epoch(&nodes[next].group().status());
+    let new = nodes[next].group().status().epoch.unwrap();
     assert!(new > old);
     let refused = nodes[next].group().propose_in(old, set("k")).await;
     assert!(matches!(refused, Err(Error::Stale { asked }) if asked == old), "{refused:?}");
@@ -88,12 +88,8 @@ async fn failover_elects_a_new_leader_and_fences_the_old_epoch() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn graceful_shutdown_transfers_leadership_immediately() {
-    let (_installation, mut nodes) = cluster(3, |settings| {
-        // Without a transfer of leadership, no member would stand for election during this test.
-        settings.timings.election_min = Duration::from_secs(20);
-        settings.timings.election_max = Duration::from_secs(40);
-    })
-    .await;
+    // Without a transfer of leadership, no member would stand for election during this test.
+    let (_installation, mut nodes) = cluster(3, without_elections).await;
     let at = leader(&nodes).await;
     nodes[at].stop().await;
     let next = leader(&nodes).await;
@@ -260,11 +256,7 @@ async fn duplicate_group_stops_when_it_finds_the_original() {
     nodes[0].settings.join = addresses;
     nodes[0].start().await;
     start_all(&mut nodes[1..]).await;
-    eventually("the second group's founder fails", async || {
-        let fatal = nodes[0].group().status().fatal;
-        fatal.is_some_and(|reason| reason.contains("second group"))
-    })
-    .await;
+    assert!(nodes[0].failure().await.contains("second group"));
     assert_eq!(nodes[leader(&nodes[1..]).await + 1].group().status().members.len(), 3);
 }
 

@@ -34,7 +34,7 @@ fn first_entry(directory: &Path) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_far_behind_are_sent_the_whole_state() {
-    let (installation, mut nodes) = cluster(3, short_log).await;
+    let (_installation, mut nodes) = cluster(3, short_log).await;
     let at = leader(&nodes).await;
     let behind = (at + 1) % 3;
     nodes[at].group().propose(set("early")).await.unwrap();
@@ -52,12 +52,9 @@ async fn members_far_behind_are_sent_the_whole_state() {
     eventually("the old state is gone", async || !old.exists()).await;
     // The member continues from the snapshot, even after a restart.
     nodes[at].group().propose(set("k")).await.unwrap();
-    nodes[behind].cut_off().await;
-    nodes[behind].start().await;
+    nodes[behind].restart().await;
     assert_eq!(times(nodes[behind].group(), "k").await, 301);
-    let mut fourth = Node::new(&installation, "n4").await;
-    fourth.settings.join = vec![nodes[at].address.clone()];
-    short_log(&mut fourth.settings);
+    let mut fourth = Node::joiner(&nodes[at..=at], "n4", short_log).await;
     fourth.start().await;
     assert_eq!(times(fourth.group(), "k").await, 301);
     assert_eq!(fourth.group().status().members.len(), 4);
@@ -82,7 +79,7 @@ async fn interrupted_snapshot_transfer_resumes() {
         settings.limits.log_keep_bytes = 1 << 30;
         settings.network = cuts.network(&settings.record.control);
     };
-    let (installation, nodes) = cluster(1, tune).await;
+    let (_installation, nodes) = cluster(1, tune).await;
     let group = nodes[0].group().clone();
     for number in 0..VALUES {
         let value = vec![number as u8; VALUE_BYTES];
@@ -98,9 +95,7 @@ async fn interrupted_snapshot_transfer_resumes() {
         }
     });
     eventually("the log is purged", async || first_entry(&nodes[0].directory()) > 100).await;
-    let mut joiner = Node::new(&installation, "n2").await;
-    joiner.settings.join = vec![nodes[0].address.clone()];
-    tune(&mut joiner.settings);
+    let mut joiner = Node::joiner(&nodes, "n2", tune).await;
     let whole = (VALUES * VALUE_BYTES) as u64;
     cuts.break_after(&nodes[0].address, &joiner.address, whole * 3 / 4);
     joiner.start().await;
@@ -392,11 +387,8 @@ async fn a_copy_that_does_not_see_its_original_is_refused_by_the_leader() {
     copy.settings.network = cuts.network(&copy.address);
     cuts.isolate(&copy.address, [&original.address]);
     copy.start().await;
-    eventually("the cloned member fails", async || {
-        let fatal = copy.group().status().fatal;
-        fatal.is_some_and(|reason| reason.contains(&original.address) && reason.contains("stop one of the two"))
-    })
-    .await;
+    let reason = copy.failure().await;
+    assert!(reason.contains(&original.address) && reason.contains("stop one of the two"), "{reason}");
     let status = nodes[at].group().status();
     let known = status.member(original.group().status().node_id).unwrap();
     assert_eq!(known.control, original.address);

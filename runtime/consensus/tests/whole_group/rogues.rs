@@ -270,8 +270,7 @@ async fn a_member_changes_its_key() {
     // While the member runs, it uses its old key to have the group commit the new one.
     nodes[at].group().adopt_key(&new).await.unwrap();
     assert_eq!(nodes[at].group().identity().public_key(), old.public_key());
-    nodes[at].cut_off().await;
-    nodes[at].start().await;
+    nodes[at].restart().await;
     assert_eq!(nodes[at].group().identity().public_key(), new.public_key());
     let node = nodes[at].group().status().node_id;
     let keys = |nodes: &[Node]| {
@@ -295,8 +294,7 @@ async fn a_member_changes_its_key() {
         keys(&nodes) == [new.public_key(), newest.public_key(), last.public_key()]
     })
     .await;
-    nodes[at].cut_off().await;
-    nodes[at].start().await;
+    nodes[at].restart().await;
     assert_eq!(nodes[at].group().identity().public_key(), newest.public_key());
     eventually("only the key in use remains", async || keys(&nodes) == [newest.public_key()]).await;
     // Without a committed key, the member is refused.
@@ -304,8 +302,7 @@ async fn a_member_changes_its_key() {
     std::fs::remove_file(nodes[at].directory().join("key.pem")).unwrap();
     nodes[at].settings.identity = installation.identity("a non-member");
     nodes[at].start().await;
-    eventually("the member fails", async || nodes[at].group().status().fatal.is_some()).await;
-    let why = nodes[at].group().status().fatal.unwrap();
+    let why = nodes[at].failure().await;
     assert!(why.contains("does not have the key"), "{why}");
     propose_somewhere(&[nodes[(at + 1) % 3].group(), nodes[(at + 2) % 3].group()], set("k")).await;
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use common::ids::{Epoch, NodeId};
+use common::ids::NodeId;
 use common::net::{Listen, Network};
 use common::random::Random;
 use common::shutdown::Shutdown;
@@ -135,8 +135,8 @@ impl Installation {
 
 /// One member, running or not.
 pub struct Node {
-    /// Keeps the temporary files from being deleted.
-    _installation: Arc<Installation>,
+    /// Also keeps the temporary files from being deleted.
+    installation: Arc<Installation>,
     pub name: String,
     pub address: String,
     pub settings: Settings,
@@ -214,7 +214,7 @@ impl Node {
             shutdown: Shutdown::new(),
         };
         Self {
-            _installation: Arc::clone(installation),
+            installation: Arc::clone(installation),
             name: name.to_owned(),
             address,
             settings,
@@ -223,6 +223,14 @@ impl Node {
             listener: Some(listener),
             running: None,
         }
+    }
+
+    /// Like [`Node::new`], for a member that joins through `seeds`. Applies `tune` to its settings.
+    pub async fn joiner(seeds: &[Node], name: &str, tune: impl Fn(&mut Settings)) -> Self {
+        let mut node = Self::new(&seeds[0].installation, name).await;
+        node.settings.join = addresses(seeds);
+        tune(&mut node.settings);
+        node
     }
 
     /// A client that calls this member and authenticates with `identity`.
@@ -289,6 +297,24 @@ impl Node {
             running.server.await.unwrap();
             running.group.shutdown().await;
         }
+    }
+
+    /// Stops the member as [`Node::cut_off`] does, and starts it again.
+    pub async fn restart(&mut self) {
+        self.cut_off().await;
+        self.start().await;
+    }
+
+    /// Copies the member's directory to a sibling with `extension`, and returns the path of the copy.
+    pub fn save(&self, extension: &str) -> PathBuf {
+        let copy = self.directory().with_extension(extension);
+        copy_directory(&self.directory(), &copy);
+        copy
+    }
+
+    /// Waits until the member has failed, and returns the reason.
+    pub async fn failure(&self) -> String {
+        eventually("the member to fail", async || self.group().status().fatal).await
     }
 
     /// Gives the node another address, used from the next start on.
@@ -438,8 +464,10 @@ pub fn count(tables: &rusqlite::Connection, key: &str) -> rusqlite::Result<u64> 
     Ok(times.unwrap_or(0).cast_unsigned())
 }
 
-pub fn epoch(status: &GroupStatus) -> Epoch {
-    status.epoch.unwrap()
+/// Keeps the first leader in office on a busy machine.
+pub fn without_elections(settings: &mut Settings) {
+    settings.timings.election_min = Duration::from_secs(20);
+    settings.timings.election_max = Duration::from_secs(40);
 }
 
 pub fn copy_directory(from: &Path, to: &Path) {
