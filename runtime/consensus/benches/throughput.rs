@@ -33,21 +33,18 @@ struct Put {
     value: Vec<u8>,
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
-struct Done {}
-
 impl Machine for Rows {
     type Command = Put;
-    type Reply = Done;
+    type Reply = ();
 
     fn create(&self, tx: &Transaction<'_>) -> rusqlite::Result<()> {
         tx.execute_batch("CREATE TABLE IF NOT EXISTS rows (key INTEGER PRIMARY KEY, value BLOB NOT NULL) STRICT")
     }
 
-    fn apply(&mut self, tx: &Transaction<'_>, _: &CommandContext, put: Put) -> rusqlite::Result<Done> {
+    fn apply(&mut self, tx: &Transaction<'_>, _: &CommandContext, put: Put) -> rusqlite::Result<()> {
         tx.prepare_cached("INSERT OR REPLACE INTO rows (key, value) VALUES (?1, ?2)")?
             .execute(params![put.key.cast_signed(), put.value])?;
-        Ok(Done {})
+        Ok(())
     }
 }
 
@@ -86,22 +83,25 @@ async fn start(root: &Path, identity: &Arc<Identity>, name: &str, join: Vec<Stri
     (group, address)
 }
 
-async fn measure(leader: &Group<Rows>, proposers: u64, seconds: u64) {
+/// Repeats `call` in `tasks` tasks, with a new number each time. Returns the calls per second and the mean duration.
+async fn measure<F>(tasks: u64, seconds: u64, call: impl Fn(u64) -> F + Clone + Send + 'static) -> (f64, Duration)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
     let count = Arc::new(AtomicU64::new(0));
     let micros = Arc::new(AtomicU64::new(0));
     let stop = Shutdown::new();
-    let mut tasks = Vec::new();
-    for task in 0..proposers {
-        let (leader, count, micros, stop) = (leader.clone(), Arc::clone(&count), Arc::clone(&micros), stop.clone());
-        tasks.push(tokio::spawn(async move {
-            let mut key = task << 32;
+    let mut running = Vec::new();
+    for task in 0..tasks {
+        let (call, count, micros, stop) = (call.clone(), Arc::clone(&count), Arc::clone(&micros), stop.clone());
+        running.push(tokio::spawn(async move {
+            let mut number = task << 32;
             while !stop.is_triggered() {
                 let began = Instant::now();
-                let put = Put { key, value: vec![7; 200] };
-                leader.propose(put).await.unwrap();
+                call(number).await;
                 micros.fetch_add(began.elapsed().as_micros() as u64, Ordering::Relaxed);
                 count.fetch_add(1, Ordering::Relaxed);
-                key += 1;
+                number += 1;
             }
         }));
     }
@@ -110,39 +110,21 @@ async fn measure(leader: &Group<Rows>, proposers: u64, seconds: u64) {
     let (done, spent) = (count.load(Ordering::Relaxed), micros.load(Ordering::Relaxed));
     let rate = done as f64 / began.elapsed().as_secs_f64();
     stop.trigger();
-    for task in tasks {
+    for task in running {
         task.await.unwrap();
     }
-    let mean = Duration::from_micros(spent / done.max(1));
-    println!("{proposers:4} proposers: {rate:8.0} commits/s, {mean:?} each on average");
+    (rate, Duration::from_micros(spent / done.max(1)))
 }
 
-async fn measure_reads(member: &Group<Rows>, readers: u64, seconds: u64, what: &str) {
-    let count = Arc::new(AtomicU64::new(0));
-    let stop = Shutdown::new();
-    let mut tasks = Vec::new();
-    for _ in 0..readers {
-        let (member, count, stop) = (member.clone(), Arc::clone(&count), stop.clone());
-        tasks.push(tokio::spawn(async move {
-            while !stop.is_triggered() {
-                let query = |tables: &rusqlite::Connection| {
-                    tables
-                        .prepare_cached("SELECT value FROM rows WHERE key = 5")?
-                        .query_row([], |row| row.get::<_, Vec<u8>>(0))
-                };
-                member.read(query).await.unwrap();
-                count.fetch_add(1, Ordering::Relaxed);
-            }
-        }));
-    }
-    let began = Instant::now();
-    tokio::time::sleep(Duration::from_secs(seconds)).await;
-    let rate = count.load(Ordering::Relaxed) as f64 / began.elapsed().as_secs_f64();
-    stop.trigger();
-    for task in tasks {
-        task.await.unwrap();
-    }
-    println!("{readers:4} readers on the {what}: {rate:8.0} linearizable reads/s");
+async fn write_row(leader: Group<Rows>, key: u64) {
+    leader.propose(Put { key, value: vec![7; 200] }).await.unwrap();
+}
+
+async fn read_row(member: Group<Rows>) {
+    let query = |tables: &rusqlite::Connection| {
+        tables.prepare_cached("SELECT value FROM rows WHERE key = 5")?.query_row([], |row| row.get::<_, Vec<u8>>(0))
+    };
+    member.read(query).await.unwrap();
 }
 
 async fn run(seconds: u64) {
@@ -157,10 +139,14 @@ async fn run(seconds: u64) {
     let mut status = first.watch();
     status.wait_for(|status| status.members.iter().filter(|member| member.voter).count() == 3).await.unwrap();
     for proposers in [1, 16, 64, 256] {
-        measure(&first, proposers, seconds).await;
+        let leader = first.clone();
+        let (rate, mean) = measure(proposers, seconds, move |key| write_row(leader.clone(), key)).await;
+        println!("{proposers:4} proposers: {rate:8.0} commits/s, {mean:?} each on average");
     }
-    measure_reads(&first, 64, seconds, "leader").await;
-    measure_reads(&second, 64, seconds, "follower").await;
+    for (member, role) in [(first.clone(), "leader"), (second.clone(), "follower")] {
+        let (rate, _) = measure(64, seconds, move |_| read_row(member.clone())).await;
+        println!("  64 readers on the {role}: {rate:8.0} linearizable reads/s");
+    }
     let began = Instant::now();
     let others = [second, third];
     first.shutdown().await;
