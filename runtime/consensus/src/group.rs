@@ -49,8 +49,7 @@ use crate::propose::read_index::{self, ReadIndexBatcher};
 use crate::settings::Settings;
 use crate::space::{MemberSpace, Voter};
 use crate::state::StateMachine;
-use crate::status::Condition;
-use crate::status::{GroupStatus, Member, MemberFaults, Reachability};
+use crate::status::{Condition, GroupStatus, Member, MemberFaults, Reachability};
 use crate::timeline::Timeline;
 use crate::transport::{MESSAGE_BYTES_MAX, MessageFilter, Peers, RaftService};
 
@@ -102,7 +101,6 @@ struct Inner<M: Machine> {
     /// The free disk space of members that have less than their disk reserve left.
     space: Arc<MemberSpace>,
     own_key: Arc<OwnKey>,
-    client_tls: Reloadable<ClientConfig>,
     gate: MessageFilter,
     /// Keeps the directory locked until its files are closed.
     directory: Mutex<Option<DataDir>>,
@@ -146,12 +144,7 @@ impl<M: Machine> Group<M> {
             targets: MembershipTargets::from_settings(&settings),
             renewed: tokio::sync::Notify::new(),
         });
-        let proposer = LogProposer {
-            raft: started.raft.clone(),
-            member_view,
-            clock: settings.clock.clone(),
-            timeout: settings.timings.propose_timeout,
-        };
+        let proposer = LogProposer { raft: started.raft.clone(), member_view, clock: settings.clock.clone() };
         let (here, anywhere) = read_index::open(&settings, &proposer, &started.peers);
         let (proposals, waiting) = mpsc::channel(settings.limits.proposals_waiting_max);
         let loops = Shutdown::new();
@@ -175,7 +168,6 @@ impl<M: Machine> Group<M> {
                 runtime: tokio::runtime::Handle::current(),
                 space: started.space,
                 own_key: started.own_key,
-                client_tls: started.peers.seed().tls.clone(),
                 peers: started.peers,
                 gate: started.gate,
                 directory: Mutex::new(Some(started.directory)),
@@ -333,10 +325,7 @@ impl<M: Machine> Group<M> {
     /// still be applied later.
     fn check_level(&self, needed: FeatureLevel) -> Result<(), Error> {
         let level = self.level();
-        if needed <= level {
-            return Ok(());
-        }
-        Err(Error::Level { needed, level })
+        if needed <= level { Ok(()) } else { Err(Error::Level { needed, level }) }
     }
 
     /// Returns [`Error::Retired`] if this member has failed because the group has retired it.
@@ -473,7 +462,7 @@ impl<M: Machine> Group<M> {
     /// The TLS configuration for outgoing calls ([`common::tls::ALPN_CONTROL`]). It follows changes of
     /// [`Group::identity`].
     pub fn client_tls(&self) -> Reloadable<ClientConfig> {
-        self.inner.client_tls.clone()
+        self.inner.peers.seed().tls.clone()
     }
 
     /// Commits the key of `identity` as an additional key of this member. Afterwards this process may serve with
@@ -487,7 +476,7 @@ impl<M: Machine> Group<M> {
         let (node, clock) = (self.status().node_id, &self.inner.settings.clock);
         let own = self.inner.own_key.adopt(identity, node, members, clock).await?;
         let tls = own.client_config(ALPN_CONTROL).map_err(|error| Error::Settings { reason: error.to_string() })?;
-        self.inner.client_tls.replace(tls);
+        self.inner.peers.seed().tls.replace(tls);
         Ok(())
     }
 

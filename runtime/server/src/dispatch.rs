@@ -113,12 +113,8 @@ impl Dispatcher {
     {
         let repeatable = is_repeatable(&request);
         let (metadata, extensions, message) = request.into_parts();
-        let received = RequestInfo {
-            call,
-            bytes: message.encoded_len(),
-            repeatable,
-            head: Request::from_parts(metadata, extensions, ()),
-        };
+        let head = Request::from_parts(metadata, extensions, ());
+        let received = RequestInfo { call, bytes: message.encoded_len(), repeatable, head };
         let handler =
             handler(message).map_ok(|reply| AnyReply { bytes: reply.encoded_len(), message: Box::new(reply) });
         let typed = |reply: AnyReply| *reply.message.downcast().expect("the handler has returned this type");

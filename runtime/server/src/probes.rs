@@ -249,14 +249,8 @@ mod tests {
         let seams = seams();
         let listener = seams.network.bind("127.0.0.1:0").await.unwrap();
         let address = listener.address();
-        let registry = Registry::new();
-        let readiness = Readiness::default();
-        let sources = Sources {
-            registry: registry.clone(),
-            readiness: readiness.clone(),
-            labels: vec![label("node", "a")],
-            ..Sources::default()
-        };
+        let sources = Sources { labels: vec![label("node", "a")], ..Sources::default() };
+        let Sources { registry, readiness, .. } = sources.clone();
         task::spawn(accept(listener, sources, seams.clock.clone(), Shutdown::new()));
         let mut silent = Vec::new();
         for _ in 0..2 * LIMITS.unauthenticated_max {

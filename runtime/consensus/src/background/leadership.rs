@@ -54,7 +54,7 @@ async fn start_leadership(proposer: &LogProposer, term: u64) -> Result<(), Error
     // Wait until this member has applied all earlier commits, because its first timestamp must be later than the
     // timestamps of those commits.
     let barrier = proposer.raft.ensure_linearizable(ReadPolicy::ReadIndex);
-    match proposer.clock.timeout(proposer.timeout + proposer.member_view.liveness.allowance(), barrier).await {
+    match proposer.clock.timeout(proposer.member_view.propose_timeout(), barrier).await {
         Some(Ok(_)) => {}
         Some(Err(error)) => return Err(Error::retry(error.to_string())),
         None => return Err(Error::retry("no quorum responded")),

@@ -145,14 +145,11 @@ impl Presence {
     }
 
     async fn try_announce(&self, leader: &str) -> Result<(), Status> {
-        let client = self.peers.seed().client(leader);
-        let mut client = client.map_err(|error| Status::unavailable(error.to_string()))?;
+        let mut client = self.peers.seed().client(leader).map_err(|error| Status::unavailable(error.to_string()))?;
+        let record = self.own_key.with_public_keys(&self.settings.record);
         let mut request = Request::new(pb::AnnounceRequest {
             envelope: self.peers.identity.envelope(0),
-            member: Some(encode_record(
-                self.peers.identity.node.get(),
-                &self.own_key.with_public_keys(&self.settings.record),
-            )),
+            member: Some(encode_record(self.peers.identity.node.get(), &record)),
             nonce: self.nonce.clone(),
             incarnation: self.peers.identity.incarnation.to_vec().into(),
         });

@@ -93,17 +93,15 @@ fn survivor_follows_a_leader_that_has_lost_the_quiet_time() {
 #[test]
 fn estimate_never_exceeds_the_first_time_of_the_next_leader() {
     let time = ManualTime::default();
-    let tick = Duration::from_secs(2);
     let (old_position, watched) = watch::channel(at(1_000));
-    let old = Timekeeper::new(time.clock(), watched, tick);
+    let old = Timekeeper::new(time.clock(), watched, TICK);
     old.begin_leadership(1, Epoch::new(5));
     time.advance(Duration::from_millis(700));
     assert_eq!(old.now().as_millis(), 1_700);
     // The old leader is partitioned and still believes that it leads. The new one has applied everything that was
     // committed.
     time.advance(Duration::from_secs(60));
-    let (_new_position, watched) = watch::channel(at(1_000));
-    let new = Timekeeper::new(time.clock(), watched, tick);
+    let new = Timekeeper::new(time.clock(), watch::channel(at(1_000)).1, TICK);
     assert!(old.now() <= new.first_cluster_time());
     old_position.send_replace(at(90_000));
     assert!(old.now() >= ClusterTime::from_millis(90_000));
@@ -139,8 +137,7 @@ fn old_heartbeat_after_a_pause_does_not_make_the_present_implausible() {
 #[test]
 fn followers_follow_the_heartbeats() {
     let time = ManualTime::default();
-    let (_position, watched) = watch::channel(at(10));
-    let keeper = Timekeeper::new(time.clock(), watched, Duration::from_secs(2));
+    let keeper = Timekeeper::new(time.clock(), watch::channel(at(10)).1, TICK);
     assert_eq!(keeper.since_leader_contact(), None);
     keeper.record_leader_time(1, settled(500));
     keeper.record_leader_time(1, settled(400));

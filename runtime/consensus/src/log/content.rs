@@ -39,6 +39,7 @@ pub(super) struct Shared {
 }
 
 /// The content of the log, durable or not.
+#[derive(Default)]
 pub(super) struct View {
     /// The index of the first entry, if there is one.
     pub(super) first: u64,

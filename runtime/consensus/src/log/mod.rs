@@ -78,18 +78,9 @@ impl LogStore {
         let (rows, opened, connection) = Rows::open(path, cipher, &owner, create)?;
         let mark = EndMark::create(path, rows::end(&connection)?)?;
         let OpenedLog { first, last, purged, vote, committed } = opened;
+        let flushed = last.map_or(0, |last| last.index());
         let shared = Arc::new(Shared {
-            view: Mutex::new(View {
-                first,
-                flushed: last.map_or(0, |last| last.index()),
-                last,
-                purged,
-                vote,
-                committed,
-                cache: VecDeque::new(),
-                cache_bytes: 0,
-                truncations: 0,
-            }),
+            view: Mutex::new(View { first, last, purged, vote, committed, flushed, ..View::default() }),
             rows,
             health: health.clone(),
             cache_bytes_max,

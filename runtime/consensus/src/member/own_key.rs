@@ -106,30 +106,19 @@ impl OwnKey {
         let (key, in_use) = (identity.public_key(), self.identity());
         let is_known = key == in_use.public_key() || key == *self.kept.lock();
         if !is_known {
-            self.await_commit(key, node, &mut members, clock).await?;
+            self.next.send_replace(Some(key));
+            let is_committed = |rows: &Arc<[MemberRow]>| {
+                rows.iter().any(|row| row.node == node.get() && row.record.public_keys.contains(&key))
+            };
+            if !matches!(clock.timeout(ADOPT_TIMEOUT, members.wait_for(is_committed)).await, Some(Ok(_))) {
+                return Err(Error::retry("this node's new key is not committed yet"));
+            }
         }
         save(identity, &self.path)?;
         *self.kept.lock() = key;
         let next = Arc::new(if is_known { identity.clone() } else { in_use.with_trust_of(identity) });
         *self.in_use.lock() = Arc::clone(&next);
         Ok(next)
-    }
-
-    async fn await_commit(
-        &self,
-        key: Digest,
-        node: NodeId,
-        members: &mut watch::Receiver<Arc<[MemberRow]>>,
-        clock: &Clock,
-    ) -> Result<(), Error> {
-        self.next.send_replace(Some(key));
-        let is_committed = |rows: &Arc<[MemberRow]>| {
-            rows.iter().any(|row| row.node == node.get() && row.record.public_keys.contains(&key))
-        };
-        match clock.timeout(ADOPT_TIMEOUT, members.wait_for(is_committed)).await {
-            Some(Ok(_)) => Ok(()),
-            Some(Err(_)) | None => Err(Error::retry("this node's new key is not committed yet")),
-        }
     }
 }
 

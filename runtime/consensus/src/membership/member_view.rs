@@ -92,6 +92,10 @@ impl MemberView {
         alone || metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < self.quorum_timeout())
     }
 
+    pub(crate) fn propose_timeout(&self) -> Duration {
+        self.timings.propose_timeout + self.liveness.allowance()
+    }
+
     pub(crate) fn quorum_timeout(&self) -> Duration {
         self.timings.election_max + self.timings.heartbeat + self.liveness.allowance()
     }

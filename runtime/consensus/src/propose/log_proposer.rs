@@ -1,7 +1,6 @@
 //! Appends entries to the log under this member's leadership, and returns their outcomes.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use common::time::{Clock, ClusterTime};
 use futures::future::BoxFuture;
@@ -21,7 +20,6 @@ pub(crate) struct LogProposer {
     pub(crate) raft: Raft,
     pub(crate) member_view: Arc<MemberView>,
     pub(crate) clock: Clock,
-    pub(crate) timeout: Duration,
 }
 
 type Outcome = Result<openraft::raft::ClientWriteResponse<Types>, WriteError>;
@@ -65,7 +63,7 @@ impl LogProposer {
     /// Waits until this member has applied the entry, and returns its result.
     pub(crate) fn outcome(&self, pending: PendingEntry) -> BoxFuture<'_, Result<ApplyResult, Error>> {
         Box::pin(async move {
-            match self.clock.timeout(self.timeout + self.member_view.liveness.allowance(), pending.0).await {
+            match self.clock.timeout(self.member_view.propose_timeout(), pending.0).await {
                 Some(Ok(Ok(written))) => Ok(written.data),
                 // Refused before it was appended.
                 Some(Ok(Err(WriteError::ForwardToLeader(forward)))) => Err(match forward.leader_id {

@@ -179,8 +179,8 @@ impl StoppedMember {
     pub fn start_over(self) -> Result<(), Error> {
         let now = Timeline::starting_at(self.settings.clock.wall());
         self.directory.set_stores_aside(now.get()).map_err(|error| self.refuse(error))?;
-        self.directory
-            .save(&Identity { nonce: self.settings.new_nonce(), ..self.settings.blank_identity(Stage::Joining) })
+        let joiner = self.settings.blank_identity(Stage::Joining);
+        self.directory.save(&Identity { nonce: self.settings.new_nonce(), ..joiner })
     }
 
     fn refuse(&self, reason: impl std::fmt::Display) -> Error {

@@ -31,6 +31,7 @@ pub(crate) struct Files {
 impl Files {
     pub(crate) fn open(directory: &Path, cipher: &Cipher, create: bool) -> io::Result<Self> {
         let pointer = directory.join(POINTER);
+        let missing = |reason: String| Err(io::Error::new(io::ErrorKind::NotFound, reason));
         let current = match std::fs::read_to_string(&pointer) {
             Ok(text) => text.trim().parse().map_err(|_| invalid("state.current holds no number"))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound && create => {
@@ -38,9 +39,8 @@ impl Files {
                 FIRST
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(io::Error::new(
-                    io::ErrorKind::NotFound,
-                    "state.current is missing although this member has already participated in the group",
+                return missing(format!(
+                    "{POINTER} is missing although this member has already participated in the group"
                 ));
             }
             Err(error) => return Err(error),
@@ -52,10 +52,7 @@ impl Files {
             replacing: Mutex::new(()),
         };
         if !create && !files.current().exists() {
-            return Err(io::Error::new(
-                io::ErrorKind::NotFound,
-                format!("{} is missing although state.current names it", files.current().display()),
-            ));
+            return missing(format!("{} is missing although {POINTER} names it", files.current().display()));
         }
         files.remove_leftovers()?;
         Ok(files)

@@ -51,14 +51,11 @@ impl Readers {
         runner: QueryRunner,
         ask: impl Fn() + Send + Sync + 'static,
     ) -> Self {
+        let pool = Pool { path: files.current(), cipher: files.cipher().clone(), idle: Vec::new() };
         Self {
             rows: QueryLane::new(settings.limits.readers),
             scans: QueryLane::new(settings.limits.scanners),
-            pool: Arc::new(Mutex::new(Pool {
-                path: files.current(),
-                cipher: files.cipher().clone(),
-                idle: Vec::new(),
-            })),
+            pool: Arc::new(Mutex::new(pool)),
             gate: Arc::new(ReaderGate::new(settings.clock.clone(), ask)),
             runner,
         }

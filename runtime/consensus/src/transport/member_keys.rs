@@ -184,28 +184,35 @@ mod tests {
         PeerDescription { reply, public_key }
     }
 
-    /// Node 1 votes and node 2 does not, as of log index 10.
-    fn keys() -> (MemberKeys, watch::Sender<AppliedPosition>, watch::Sender<Arc<[MemberRow]>>) {
-        let row = |node: u64| MemberRow {
-            node,
+    fn record(number: u8) -> MemberRecord {
+        MemberRecord { public_keys: vec![key(number)], ..MemberRecord::default() }
+    }
+
+    fn row(node: u8) -> MemberRow {
+        MemberRow {
+            node: node.into(),
             nonce: prost::bytes::Bytes::new(),
             active: true,
-            record: MemberRecord { public_keys: vec![key(node as u8)], ..MemberRecord::default() },
+            record: record(node),
             aside_since: common::time::ClusterTime::default(),
             vote_policy: proto::names::v1::VotePolicy::Automatic,
-        };
-        let (members, rows) = watch::channel(Arc::from(vec![row(1), row(2)]));
-        let nodes = BTreeMap::from([1, 2].map(|node| (node, openraft::EmptyNode {})));
-        let membership = Membership::new(vec![[1].into()], nodes);
+        }
+    }
+
+    /// The members are 1 to `count`, and the first `voters` of them vote, as of log index 10.
+    fn keys(count: u8, voters: u64) -> (MemberKeys, watch::Sender<AppliedPosition>) {
+        let (_, rows) = watch::channel((1..=count).map(row).collect::<Arc<[_]>>());
+        let nodes: BTreeMap<u64, _> = (1..=u64::from(count)).map(|node| (node, openraft::EmptyNode {})).collect();
+        let membership = Membership::new(vec![(1..=voters).collect()], nodes);
         let membership = Arc::new(StoredMembership::new(None, membership.unwrap()));
         let applied = AppliedPosition { log_id: Some(id(1, 10)), membership, ..AppliedPosition::default() };
         let (position, applied) = watch::channel(applied);
-        (MemberKeys::new(rows, applied), position, members)
+        (MemberKeys::new(rows, applied), position)
     }
 
     #[test]
     fn lagging_member_trusts_keys_from_known_voters() {
-        let (keys, position, _members) = keys();
+        let (keys, position) = keys(2, 1);
         assert!(keys.has_key(1, key(1)) && keys.is_voter(1) && !keys.is_voter(2));
         assert!(!keys.has_key(1, key(2)) && !keys.has_key(3, key(3)));
         let rogue = [(4, 4, true), (1, 4, true)];
@@ -224,17 +231,7 @@ mod tests {
 
     #[test]
     fn keys_from_unknown_members_are_trusted_if_too_few_known_voters_reply() {
-        let (keys, position, members) = keys();
-        let row = members.borrow().first().cloned().unwrap();
-        let rows = (1..=5).map(|node| {
-            let record = MemberRecord { public_keys: vec![key(node)], ..MemberRecord::default() };
-            MemberRow { node: node.into(), record, ..row.clone() }
-        });
-        members.send_replace(rows.collect());
-        let nodes = BTreeMap::from([1, 2, 3, 4, 5].map(|node| (node, openraft::EmptyNode {})));
-        let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes);
-        let membership = Arc::new(StoredMembership::new(None, membership.unwrap()));
-        position.send_modify(|applied| applied.membership = membership);
+        let (keys, _position) = keys(5, 5);
         // Node 1 has a new key. This member and node 2 have applied the log up to index 10, and node 3 up to index 20.
         let all = [(1, 9, true), (2, 2, true), (3, 3, true)];
         let (changed, lagging, current) = (
@@ -250,13 +247,10 @@ mod tests {
 
     #[test]
     fn keys_in_the_log_count_until_it_is_applied() {
-        let (keys, position, _members) = keys();
-        let record = |number| {
-            let record = MemberRecord { public_keys: vec![key(number)], ..MemberRecord::default() };
-            Some(schema::Record::from(&record))
-        };
-        let join = schema::Join { record: record(11), ..schema::Join::default() };
-        let announce = schema::Announce { node: 1, record: record(3), ..schema::Announce::default() };
+        let (keys, position) = keys(2, 1);
+        let stored = |number| Some(schema::Record::from(&record(number)));
+        let join = schema::Join { record: stored(11), ..schema::Join::default() };
+        let announce = schema::Announce { node: 1, record: stored(3), ..schema::Announce::default() };
         let mut logged = ReportedMembers { as_of: 12, ..ReportedMembers::default() };
         logged.add(&entry(id(1, 11), 0, Kind::Join(join)));
         logged.add(&entry(id(1, 12), 0, Kind::Announce(announce)));

@@ -48,12 +48,6 @@ impl BufferedFrames {
             return Step::FlushAndPass;
         }
         self.bytes.extend_from_slice(bytes);
-        if is_head {
-            Step::Held
-        } else if self.commits || self.bytes.len() >= GATHERED_BYTES_MAX {
-            Step::Flush
-        } else {
-            Step::Held
-        }
+        if !is_head && (self.commits || self.bytes.len() >= GATHERED_BYTES_MAX) { Step::Flush } else { Step::Held }
     }
 }
