@@ -99,7 +99,6 @@ impl Timekeeper {
         }
     }
 
-    /// Estimates the current cluster time.
     pub(crate) fn now(&self) -> ClusterTime {
         self.estimate().now()
     }

@@ -66,11 +66,9 @@ pub(crate) enum ApplyResult {
     Commands(Box<dyn Any + Send + Sync>),
     /// The id of the new member, or the reason why the group refused the join or the member's record.
     Joined(Result<NodeId, JoinRefusal>),
-    /// The outcome of a member's announcement.
     Announced(AnnounceOutcome),
 }
 
-/// Why the group refused a join.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum JoinRefusal {
     /// The joining process is the retired member with this id.
@@ -79,7 +77,6 @@ pub(crate) enum JoinRefusal {
     Other(String),
 }
 
-/// The outcome of a member's announcement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum AnnounceOutcome {
     /// The announced record is stored.

@@ -30,7 +30,6 @@ pub struct GroupFigures {
     pub proposals: (u64, u64),
 }
 
-/// Event counters of a member.
 #[derive(Debug, Default)]
 pub(crate) struct Events {
     /// Advances within a batch, unlike the position of the state machine.

@@ -54,7 +54,6 @@ impl Health {
         self.check().err().unwrap_or(Error::Closed)
     }
 
-    /// Resolves when the member has failed.
     pub(crate) async fn failed(&self) {
         // The sender lives as long as `self`.
         let _ = self.failure.subscribe().wait_for(Option::is_some).await;

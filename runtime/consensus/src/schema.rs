@@ -79,7 +79,6 @@ pub(crate) const TAG_ENTRY: u8 = 1;
 /// A [`Membership`] follows.
 pub(crate) const TAG_MEMBERSHIP: u8 = 2;
 
-/// Tables of `log.db`.
 pub(crate) const LOG_TABLES: &str = "
 CREATE TABLE IF NOT EXISTS meta (
     key TEXT PRIMARY KEY,
@@ -276,7 +275,6 @@ pub(crate) fn row_checksum(index: u64, term: u64, payload: &[u8]) -> u64 {
     crc64(&place)
 }
 
-/// An error for invalid data.
 pub(crate) fn invalid(reason: impl std::fmt::Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.to_string())
 }

@@ -57,7 +57,6 @@ pub(crate) struct MemberSpace {
 }
 
 impl MemberSpace {
-    /// Records this member's own measurement.
     pub(crate) fn record_own(&self, node: u64, space: Space, now: Instant) {
         *self.here.lock() = Some(space);
         self.record(node, space, now);
@@ -68,7 +67,6 @@ impl MemberSpace {
         *self.here.lock()
     }
 
-    /// Records the report of member `node`.
     pub(crate) fn record(&self, node: u64, space: Space, now: Instant) {
         let enough = space.allows(SpaceUse::Adds);
         if enough && !self.any.load(Ordering::Relaxed) {

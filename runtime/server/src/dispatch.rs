@@ -87,7 +87,6 @@ struct RequestInfo {
     head: Request<()>,
 }
 
-/// A reply of any type.
 struct AnyReply {
     /// The length of the encoded message.
     bytes: usize,

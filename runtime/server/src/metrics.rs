@@ -79,7 +79,6 @@ impl Drop for InProgress {
 }
 
 impl RequestMetrics {
-    /// Counts a request of `bytes` bytes.
     pub(crate) fn record_request(&self, call: &str, bytes: usize) -> InProgress {
         self.received_bytes.with_label_values(&[call]).inc_by(bytes as u64);
         let in_progress = self.in_progress.with_label_values(&[call]);
@@ -107,7 +106,6 @@ crate::metrics! {
 }
 
 impl LoopMetrics {
-    /// Counts one step of the loop `name`.
     pub(crate) fn record_step(&self, name: &str, failure: Option<Kind>, now: WallTime) {
         self.steps.with_label_values(&[name, &outcome_label(failure)]).inc();
         if failure.is_none() {

@@ -24,7 +24,6 @@ use common::disk::sync_file;
 use crate::schema;
 use crate::sqlite::with_suffix;
 
-/// The end position of a log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct LogEnd {
     pub(crate) vote_term: u64,

@@ -234,7 +234,6 @@ fn last_row(connection: &Connection) -> io::Result<Option<schema::LogId>> {
     connection.query_row("SELECT idx, term FROM log ORDER BY idx DESC LIMIT 1", [], read).optional().map_err(failure)
 }
 
-/// Returns the end position of the log.
 pub(crate) fn end(connection: &Connection) -> io::Result<LogEnd> {
     let last = last_row(connection)?.or(meta(connection, meta_key::PURGED)?);
     Ok(LogEnd::new(meta(connection, meta_key::VOTE)?, last))

@@ -22,7 +22,6 @@ const GREETING_TIMEOUT: Duration = Duration::from_millis(500);
 /// Interval at which a waiting founder logs the address that it waits for.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The result of probing an address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ProbeResult {
     /// A member of a group.

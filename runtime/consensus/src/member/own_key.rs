@@ -62,7 +62,6 @@ impl OwnKey {
         Ok(Self { in_use, first, path, is_kept, kept, next: watch::Sender::new(None) })
     }
 
-    /// The identity for outgoing calls.
     pub(crate) fn identity(&self) -> Arc<Identity> {
         Arc::clone(&self.in_use.lock())
     }

@@ -66,7 +66,6 @@ impl MemberView {
         self.raft.server_metrics().borrow_watched().current_leader
     }
 
-    /// The leader, if this member knows it.
     pub(crate) fn leader(&self) -> Option<Member> {
         let leader = self.leader_id()?;
         let members = self.members();

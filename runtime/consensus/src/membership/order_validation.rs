@@ -190,7 +190,6 @@ fn simulate(mut view: View, wanted: &MembershipTargets) -> (Vec<Step>, View) {
     (steps, view)
 }
 
-/// Applies the effect of `step` to `view`.
 pub(super) fn apply_step(view: &mut View, step: Step) {
     let mut voters = view.voters();
     match step {

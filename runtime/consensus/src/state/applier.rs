@@ -94,7 +94,6 @@ impl<M: Machine> Applier<M> {
         Ok(Self { machine, connection, cluster, position, membership, needs_checkpoint: true })
     }
 
-    /// The position of the state machine, and the members.
     pub(crate) fn position_and_members(&self) -> io::Result<(AppliedPosition, Arc<[MemberRow]>)> {
         let applied = applied_position(&self.position, Arc::new(engine::stored_membership(&self.membership)?));
         Ok((applied, tables::members(&self.connection)?))

@@ -22,7 +22,6 @@ pub(crate) type AnyResult = Box<dyn Any + Send>;
 pub(crate) type AnyQuery = Box<dyn FnOnce(&Connection) -> rusqlite::Result<AnyResult> + Send>;
 pub(super) type Outcome = Result<AnyResult, Error>;
 
-/// A query that waits for a thread.
 pub(crate) struct QueuedQuery {
     query: AnyQuery,
     reply: oneshot::Sender<Outcome>,

@@ -8,7 +8,6 @@ use crate::sqlite::failure;
 use crate::state::outgoing::OutgoingSnapshot;
 use crate::state::snapshot::TemporaryFile;
 
-/// The data of a snapshot.
 pub(crate) enum SnapshotFile {
     /// The snapshot of a state machine to which nothing was applied.
     Nothing,

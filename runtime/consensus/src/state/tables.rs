@@ -24,7 +24,6 @@ const MEMBERS_PER_KEY_MAX: usize = 8;
 pub(super) const RETIRED: i64 = 3;
 /// The maximum number of forgotten members whose keys are kept.
 const FORGOTTEN_MAX: u32 = 1000;
-/// The maximum number of results of [`former_addresses`].
 const FORMER_ADDRESSES_MAX: u32 = 64;
 
 /// Loads the state machine's log position and the membership; `None` in a new file.

@@ -254,7 +254,6 @@ fn implausible_error(node: u64, reason: &str) -> Status {
     RpcError::new(Kind::Denied, ErrorCode::Implausible, format!("node {node} is refused: {reason}")).into()
 }
 
-/// Logs refused messages.
 pub(crate) struct RefusalLog {
     clock: Clock,
     group: String,

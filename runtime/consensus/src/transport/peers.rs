@@ -106,7 +106,6 @@ pub(crate) struct Claim<'a> {
 }
 
 impl SeedClient {
-    /// Creates a `SeedClient` that authenticates with `identity`.
     pub(crate) fn new(settings: &Settings, identity: &TlsIdentity) -> Result<Self, Error> {
         let tls = identity.client_config(ALPN_CONTROL).map_err(settings_error)?;
         Ok(Self {
@@ -270,7 +269,6 @@ impl Peers {
         self.seed.client_with_check(&self.address(node)?, self.key_check(node))
     }
 
-    /// Records that an unknown process has called.
     pub(crate) fn record_unknown_caller(&self) {
         self.has_unknown_callers.store(true, Ordering::Relaxed);
     }

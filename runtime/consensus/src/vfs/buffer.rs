@@ -9,7 +9,6 @@ const FRAME_COMMIT_AT: std::ops::Range<usize> = 4..8;
 /// The buffer is written when it reaches this size. The default VFS takes at most 128 KiB in one write.
 const GATHERED_BYTES_MAX: usize = 64 << 10;
 
-/// Buffered frames of the write-ahead log.
 pub(super) struct BufferedFrames {
     /// Unencrypted bytes that are not written yet. They end at the offset `end`.
     pub(super) bytes: Vec<u8>,

@@ -309,7 +309,6 @@ fn add_checksums(file: *mut ffi::sqlite3_file, gathered: &mut BufferedFrames, en
     Ok(())
 }
 
-/// Handles a write to the write-ahead log.
 fn write_wal(
     file: *mut ffi::sqlite3_file,
     space: SpaceSource,

@@ -82,7 +82,6 @@ impl Route {
     }
 }
 
-/// Answers one call.
 pub(super) async fn answer(route: Arc<Route>, mut request: Request<Body>) -> Response<Body> {
     // Every request has a peer, unless a test calls the routes without a connection.
     let Some(peer) = request.extensions().get::<Peer>().cloned() else {

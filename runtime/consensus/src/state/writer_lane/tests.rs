@@ -19,7 +19,6 @@ use crate::state::{AnyQuery, QueryKind, StateMachine};
 const LONG_SELECT: &str = "WITH RECURSIVE n (k) AS (SELECT 1 UNION ALL SELECT k + 1 FROM n WHERE k < 5000)
     SELECT max(k) FROM n";
 
-/// Adds one row per command.
 struct AddRow;
 
 impl Machine for AddRow {
