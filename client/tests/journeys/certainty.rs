@@ -116,7 +116,7 @@ async fn forget_upload_fails_with_a_revoked_token() {
 /// An earlier call published the upload, and a later call can still learn that outcome.
 #[tokio::test]
 async fn interrupted_retry_of_a_published_upload_is_reported_as_interrupted() {
-    let (fake, client) = Fake::start_with_client(3).await;
+    let (_fake, client) = Fake::start_with_client(3).await;
     let key = Some(client.upload_key().await.unwrap());
     put(&client, b"x", UploadOptions { key, ..UploadOptions::default() }).await.unwrap();
     let options = UploadOptions { key, on_interrupt: OnInterrupt::Keep, ..UploadOptions::default() };

@@ -285,7 +285,7 @@ async fn every_change_whose_answer_was_lost_is_done_once() {
 
 #[tokio::test]
 async fn client_returns_the_user_list_and_status() {
-    let (fake, client) = Fake::start_with_client(3).await;
+    let (_fake, client) = Fake::start_with_client(3).await;
     assert_eq!(client.users().list().await.unwrap()[0].name, "me");
     assert_eq!(client.monitoring().status().await.unwrap().names.leader.as_deref(), Some("supernode-1"));
 }

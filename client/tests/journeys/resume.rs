@@ -151,7 +151,7 @@ async fn upload_starts_over_if_its_saved_session_is_unusable() {
 
 #[tokio::test]
 async fn published_key_succeeds_again_only_with_the_same_content() {
-    let (fake, client) = Fake::start_with_client(3).await;
+    let (_fake, client) = Fake::start_with_client(3).await;
     let options = UploadOptions { key: Some(client.upload_key().await.unwrap()), ..UploadOptions::default() };
     let to = path("/me/f");
     let put = |source| client.upload(source, &to, options.clone());

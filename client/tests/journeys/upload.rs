@@ -514,7 +514,7 @@ async fn an_aborted_upload_cannot_be_resumed() {
 
 #[tokio::test]
 async fn aborting_a_published_upload_is_refused() {
-    let (fake, client) = Fake::start_with_client(3).await;
+    let (_fake, client) = Fake::start_with_client(3).await;
     let receipt = put(&client, b"x", UploadOptions::default()).await.unwrap();
     let error = client.uploads().abort(receipt.upload).await.unwrap_err();
     assert_eq!(error.code(), "E_PUBLISHED");

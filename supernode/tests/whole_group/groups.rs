@@ -155,7 +155,7 @@ async fn only_recorded_sessions_survive_leader_failover() {
     let mut three = ThreeSupernodes::start().await;
     let leader = three.leader().await;
     let root = three.client(leader).login("root", ROOT_PASSWORD).await;
-    let cluster = three.cluster(leader).await;
+    three.cluster(leader).await;
     let mut lasting = root.opening("/root/lasting").await;
     lasting.repeatable = true;
     let lasts = root.open_upload(lasting.clone()).await.unwrap().upload_id;

@@ -1,7 +1,7 @@
 //! Folds in several clusters, and while leaders, clusters and disks fail.
 
 use common::fail::VARIABLE;
-use dbfs_tests::is_ready;
+use dbfs_tests::{Role, is_ready};
 
 use super::*;
 use crate::fail_points::restart_all;

@@ -23,6 +23,6 @@ fn parameters_never_set_the_owner_or_the_quota() {
         let text = String::from_utf8_lossy(bytes);
         let pairs = text.lines().filter_map(|line| line.split_once(':'));
         let config = parameters::parse(&pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect());
-        config.inspect(|config| assert!(config.owner.is_none() && config.quota.is_none())).is_ok()
+        config.inspect(|config| assert!(config.owner.is_none() && config.quota_bytes.is_none())).is_ok()
     })]);
 }

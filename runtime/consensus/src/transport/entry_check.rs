@@ -88,8 +88,7 @@ impl EntryCheck {
                 EntryPayload::Membership(next) => {
                     let mut passed = self.passed.lock();
                     let known = [committed, last].map(StoredMembership::membership);
-                    let mut earlier = known.into_iter().chain(passed.configuration.as_ref());
-                    if !earlier.any(|last| is_valid_transition(last, next)) {
+                    if !known.into_iter().chain(&passed.configuration).any(|last| is_valid_transition(last, next)) {
                         return Err(within(invalid("invalid change of voters")));
                     }
                     passed.configuration = Some(next.clone());

@@ -53,8 +53,8 @@ fn secret_changes_only_on_request() {
 fn status_and_audit_record_have_no_secret() {
     let shown = format!("{:?}", status::of_tables(&group_with_hook().tables, ClusterTime::default()).unwrap());
     assert!(shown.contains("/events?...") && !shown.contains("hidden") && !shown.contains("whsec"), "{shown}");
-    let record = audit::describe(&Change { name: "hook".into(), action: Some(Action::Add(add())) });
-    assert_eq!(record.detail, "host=localhost replace=false");
+    let event = audit::describe(&Change { name: "hook".into(), action: Some(Action::Add(add())) });
+    assert_eq!(event.record.detail, "host=localhost replace=false");
 }
 
 #[test]

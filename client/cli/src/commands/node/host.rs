@@ -49,7 +49,7 @@ impl<'a> Host<'a> {
             let known = host_checks::resolve_name(&report, name);
             let Some(reason) = host_checks::find_uncertainty(&report, known.as_deref().unwrap_or(name), order) else {
                 let name = known?;
-                let mut servers = all_nodes(report.clone());
+                let mut servers = all_nodes(Report::clone(&report));
                 servers.retain(|it| it.node.member.host == name && it.node.member.vote_policy != VotePolicy::Retired);
                 return Ok(Self { context, connection, name, report, servers });
             };

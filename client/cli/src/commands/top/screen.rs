@@ -291,7 +291,7 @@ mod tests {
         screen.update(Ok(installation_with_load()), at(1)).unwrap();
         let mut more = installation_with_load();
         (more.size, more.files) = (ByteCount::mib(21), 13);
-        screen.update(Ok(more.into()), at(3)).unwrap();
+        screen.update(Ok(more), at(3)).unwrap();
         let text = render(&mut screen, (80, 24), at(3));
         let lines: Vec<String> =
             text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
