@@ -92,24 +92,35 @@ pub(crate) fn of_request(body: &Command) -> Bytes {
         Command::ChangeAccess(command) => {
             clear_login(&mut command.caller);
             command.wall_millis = 0;
-            match &mut command.change {
-                Some(Change::CreateKey(key)) => (key.key_id, key.secret) = (0, Bytes::new()),
-                Some(Change::CreateShare(share)) => {
-                    (share.key_id, share.key_secret) = (0, Bytes::new());
-                    // The hash is salted, so only its constant first character tells that there is a password.
-                    share.password_hash.truncate(1);
-                }
-                Some(Change::CreateStore(store) | Change::ReplaceStore(store)) => {
-                    (store.store_id, store.cluster_id) = (0, Bytes::new())
-                }
-                _ => {}
-            }
+            command.change.iter_mut().for_each(clear_proposed_values);
         }
         Command::EmptyTrash(_) | Command::ChangeMachines(_) => {}
         _ => return Bytes::new(),
     }
     let command = log::Command { body: Some(body), ..log::Command::default() };
     digest(&command)
+}
+
+/// Clears the values that differ between attempts. The match is exhaustive, because a forgotten value would make the
+/// supernodes refuse every retry.
+fn clear_proposed_values(change: &mut Change) {
+    match change {
+        Change::CreateKey(key) => (key.key_id, key.secret) = (0, Bytes::new()),
+        Change::CreateShare(share) => {
+            (share.key_id, share.key_secret) = (0, Bytes::new());
+            // The hash is salted, so only its constant first character tells that there is a password.
+            share.password_hash.truncate(1);
+        }
+        Change::CreateStore(store) | Change::ReplaceStore(store) => {
+            (store.store_id, store.cluster_id) = (0, Bytes::new())
+        }
+        Change::CreateBucket(_) | Change::UpdateBucket(_) | Change::DeleteBucket(_) => {}
+        Change::RemoveUser(_) | Change::RelinkUser(_) | Change::Grant(_) => {}
+        Change::CreateGroup(_) | Change::DeleteGroup(_) | Change::Members(_) => {}
+        Change::RevokeKey(_) | Change::RevokeShare(_) | Change::CountDownload(_) => {}
+        Change::UpdateStore(_) | Change::DropStore(_) | Change::RestoreStore(_) => {}
+        Change::PurgeStore(_) | Change::KeepSurvivors(_) => {}
+    }
 }
 
 /// The digest of an encoded `request` to the RPC at `path`.
