@@ -17,7 +17,7 @@ use crate::context::parking::{self, Awaited};
 use crate::core::key_id::AccessKeyId;
 use crate::core::permission::ANONYMOUS_NAME;
 use crate::core::refusal::Refusal;
-use crate::model::audit::audit_log;
+use crate::model::audit::{audit_log, class};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Trail {
@@ -67,7 +67,10 @@ impl Trail {
     fn complete(&self, record: Record) -> Option<Record> {
         let (user, key) = self.state.lock().identity.clone()?;
         let access_key_id = key.map(|key| key.to_string()).unwrap_or_default();
-        Some(Record { source: Some(self.source()), user, access_key_id, action: self.action.to_owned(), ..record })
+        let action = self.action.to_owned();
+        let record = Record { source: Some(self.source()), user, access_key_id, action, ..record };
+        assert!(class::may_be_queued(&record), "`model/audit/class.rs` must list the action {}", self.action);
+        Some(record)
     }
 
     /// Queues `record`. The reply waits for it in [`Trail::wait_for_commit`].

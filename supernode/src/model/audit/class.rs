@@ -67,7 +67,40 @@ fn is_by_administrator(tables: &Connection, record: &Record) -> rusqlite::Result
     Ok(access_key::by_id(tables, id)?.is_some_and(|key| key.path == "/" && key.rights.contains(Rights::MANAGE)))
 }
 
+/// The actions without a command of their own that any caller can repeat. `Event::of_queued` must class them as reads.
+const QUEUED_READS: [&str; 3] = ["login", "download", "share.open"];
+/// The actions of operators without a command of their own. Their records may use the whole disk reserve.
+const QUEUED_ORDERS: [&str; 7] =
+    ["node.order", "cluster.repair", "kv.recover", "ca.download", "backup.read", "backup.create", "backup.confirm"];
+
+/// Whether this build may queue `record`. An action in neither list would silently count as an order.
+pub(crate) fn may_be_queued(record: &Record) -> bool {
+    let action = record.action.as_str();
+    record.denied || QUEUED_READS.contains(&action) || QUEUED_ORDERS.contains(&action)
+}
+
 /// Whether a record without a command of its own is that of an operator's request, such as a node order or a backup.
 pub(crate) fn is_order(record: &Record) -> bool {
-    !record.denied && !matches!(record.action.as_str(), "login" | "download" | "share.open")
+    !record.denied && !QUEUED_READS.contains(&record.action.as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::audit::event::Event;
+
+    #[test]
+    fn only_denials_listed_reads_and_listed_orders_may_be_queued() {
+        let record = |action: &str| Record { action: action.to_owned(), ..Record::default() };
+        for read in QUEUED_READS.map(record) {
+            assert!(may_be_queued(&read) && !is_order(&read), "{read:?}");
+            assert!(matches!(Event::of_queued(read).topic, Topic::Reads));
+        }
+        for order in QUEUED_ORDERS.map(record) {
+            assert!(may_be_queued(&order) && is_order(&order), "{order:?}");
+            assert!(matches!(Event::of_queued(order).topic, Topic::Settings));
+        }
+        assert!(!may_be_queued(&record("list")));
+        assert!(may_be_queued(&Record { denied: true, ..record("list") }));
+    }
 }
