@@ -15,8 +15,12 @@ use consensus::FeatureLevel;
 /// The level of the previous release, and the floor: no request, proposal or loop runs while the tables are below it.
 pub(crate) const PREVIOUS_LEVEL: FeatureLevel = FeatureLevel::new(21);
 
+/// The level of this release. A new command or RPC uses this name, and a changed rule gets its own name below.
+/// Never use [`LATEST`] for a command: it rises with the next release, which would then refuse the command in old logs.
+pub(crate) const LEVEL_22: FeatureLevel = FeatureLevel::new(22);
+
 /// The trash is purged only for a measured need, by a writer who may delete, and never while a file is open (P6).
-pub(crate) const PURGE_RULES: FeatureLevel = FeatureLevel::new(22);
+pub(crate) const PURGE_RULES: FeatureLevel = LEVEL_22;
 /// Access keys and share links also expire by the wall clock (P9).
 pub(crate) const WALL_EXPIRY: FeatureLevel = PURGE_RULES;
 /// The keys of a machine are recorded, and revoked when it is removed (P9).
@@ -51,7 +55,7 @@ pub(crate) const ANNOUNCED_LOSSES: FeatureLevel = PURGE_RULES;
 pub(crate) const BUCKET_KEYS: FeatureLevel = PURGE_RULES;
 
 /// The highest feature level that this build knows.
-pub(crate) const LATEST: FeatureLevel = PURGE_RULES;
+pub(crate) const LATEST: FeatureLevel = LEVEL_22;
 
 /// The level that a command needs for an optional part.
 pub(crate) const fn needed_if(is_used: bool, level: FeatureLevel) -> FeatureLevel {
