@@ -1,4 +1,4 @@
-//! A chunkserver stores chunks and takes part in its cluster's file layer. Each machine runs one such process.
+//! A chunkserver stores chunks and takes part in its cluster's file layer.
 //!
 //! **Owns**: the file layer of one cluster (manifests, replicas, nodes, clean-up), the chunk store on this machine's
 //! disks, the bulk data plane between clients and disks, the read cache, erasure coding, the transfers to S3

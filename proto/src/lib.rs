@@ -5,8 +5,7 @@
 //! **Owns**: every byte format on the wire. `proto/*.proto` has one file per direction of communication between
 //! processes.
 //!
-//! **Never knows**: how a request is handled. Generated types are used only at the edges (`api/` folders and RPC
-//! clients).
+//! **Never knows**: how a request is handled.
 //!
 //! Read `proto/names.proto` first, then [`ticket`], then [`bulk`].
 

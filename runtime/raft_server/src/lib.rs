@@ -2,7 +2,7 @@
 //!
 //! **Owns**: the lifecycle of a process that hosts a group member, the errors that callers get from a group, Raft
 //! metrics, uploads that are not committed yet, fail points around commands, backups, the mapping of table rows, and
-//! the names of a cluster's feature levels.
+//! the feature levels at which a cluster serves.
 //!
 //! **Never knows**: the requests, commands and tables that are specific to the supernodes or to a cluster.
 //!
