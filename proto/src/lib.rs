@@ -99,7 +99,7 @@ pub mod mounts {
 
     /// The most closed removals in one renewal of a mount.
     pub const CLOSED_REMOVALS_MAX: usize = 1000;
-    /// The size limit of a `ChangeFilesRequest`.
+    /// The size limit of a request to `ChangeFiles`, `ReadDirectory` or `ReturnDelegations`.
     pub const REQUEST_BYTES_MAX: usize = 512 << 10;
     /// The largest write that is appended atomically.
     pub const APPEND_BYTES_MAX: usize = 128 << 10;

@@ -29,8 +29,7 @@ use tonic::codegen::http::{Request, Response};
 
 use super::peer::Peer;
 
-/// The maximum size of a client request, except for [`SEAL`], [`KV_VALUES`], [`CHANGE_OBJECTS`] and
-/// [`CHANGE_FILES`].
+/// The maximum size of a client request, unless [`request_bytes_max`] names another.
 const CLIENT_REQUEST_BYTES_MAX: usize = 64 << 10;
 /// The maximum size of a request to [`REGISTRY`]: a full batch of publications, or a report of many nodes.
 const CLUSTER_REQUEST_BYTES_MAX: usize = 8 << 20;
@@ -42,8 +41,12 @@ const SEAL: &str = "/dbfs.files.v1.Files/Seal";
 const KV_VALUES: [&str; 3] = ["/dbfs.kv.v1.Kv/Execute", "/dbfs.kv.v1.Kv/ExecuteBatches", "/dbfs.kv.v1.Kv/RunScripts"];
 /// The request that lists the parts of a multipart upload.
 const CHANGE_OBJECTS: &str = "/dbfs.objects.v1.Objects/ChangeObjects";
-/// The request that carries the small files of a mount.
-const CHANGE_FILES: &str = "/dbfs.mounts.v1.Mounts/ChangeFiles";
+/// The requests that carry the small files of a mount, the names that it refreshes, and the paths of its queue.
+const MOUNT_LISTS: [&str; 3] = [
+    "/dbfs.mounts.v1.Mounts/ChangeFiles",
+    "/dbfs.mounts.v1.Mounts/ReadDirectory",
+    "/dbfs.mounts.v1.Mounts/ReturnDelegations",
+];
 /// The limit on a request's decoded size, as a multiple of the limit on its encoded size. It has room for an update
 /// that has the most metadata entries possible, and has seen as many.
 const DECODED_MAX: usize = 5;
@@ -103,15 +106,7 @@ async fn call_with_limits(route: &Route, peer: &Peer, request: Request<Body>) ->
     if !is_single(&path) {
         return Ok(route.call(request).await);
     }
-    let bytes_max = match path.as_str() {
-        SEAL => CONTROL_MESSAGE_BYTES_MAX,
-        CHANGE_OBJECTS => proto::objects::REQUEST_BYTES_MAX,
-        CHANGE_FILES => proto::mounts::REQUEST_BYTES_MAX,
-        path if KV_VALUES.contains(&path) => proto::kv::MESSAGE_BYTES_MAX,
-        _ if path.starts_with(REGISTRY) => CLUSTER_REQUEST_BYTES_MAX,
-        _ if route.for_members => CONTROL_MESSAGE_BYTES_MAX,
-        _ => CLIENT_REQUEST_BYTES_MAX,
-    };
+    let bytes_max = request_bytes_max(&path, route.for_members);
     let mut memory = peer.slot().hold(CALL_BYTES).ok_or_else(|| no_memory(peer))?;
     let (mut head, body) = request.into_parts();
     let message = receive(peer, body, bytes_max, &mut memory).await?;
@@ -143,6 +138,18 @@ async fn call_with_limits(route: &Route, peer: &Peer, request: Request<Body>) ->
     }
     let body = MessageBody { message, memory: Some(memory), next, rest: body };
     Ok(Response::from_parts(head, Body::new(body)))
+}
+
+fn request_bytes_max(path: &str, for_members: bool) -> usize {
+    match path {
+        SEAL => CONTROL_MESSAGE_BYTES_MAX,
+        CHANGE_OBJECTS => proto::objects::REQUEST_BYTES_MAX,
+        _ if MOUNT_LISTS.contains(&path) => proto::mounts::REQUEST_BYTES_MAX,
+        _ if KV_VALUES.contains(&path) => proto::kv::MESSAGE_BYTES_MAX,
+        _ if path.starts_with(REGISTRY) => CLUSTER_REQUEST_BYTES_MAX,
+        _ if for_members => CONTROL_MESSAGE_BYTES_MAX,
+        _ => CLIENT_REQUEST_BYTES_MAX,
+    }
 }
 
 /// Receives a whole request: its prefix and one message.
@@ -244,5 +251,33 @@ impl hyper::body::Body for MessageBody {
             return Poll::Ready(Some(Ok(next)));
         }
         Pin::new(&mut self.rest).poll_frame(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use common::path::COMPONENT_BYTES_MAX;
+    use proto::control::Rpc;
+    use proto::mounts::v1 as mounts;
+
+    use super::*;
+
+    #[track_caller]
+    fn assert_fits<Q: Rpc>(request: &Q) {
+        let message = request.encode_request();
+        let bytes_max = request_bytes_max(Q::PATH, false);
+        assert!(message.len() <= bytes_max, "{} encoded bytes", message.len());
+        let decoded = decoded_bytes(Q::PATH, &message).unwrap();
+        assert!(decoded <= bytes_max * DECODED_MAX, "{decoded} decoded bytes");
+    }
+
+    #[test]
+    fn longest_lists_of_a_mount_fit() {
+        let names = vec!["n".repeat(COMPONENT_BYTES_MAX); 1000];
+        assert_fits(&mounts::ReadDirectoryRequest { names, ..Default::default() });
+        let path = mounts::UnsentPath { path: "p".repeat(4000), scope: mounts::UnsentScope::Tree.into() };
+        let linked_files = vec![proto::mounts::CHOSEN_NUMBER_MIN; 4096];
+        let unsent = Some(mounts::UnsentChanges { delegation_id: 1, paths: vec![path; 96], linked_files });
+        assert_fits(&mounts::ReturnDelegationsRequest { unsent, ..Default::default() });
     }
 }
