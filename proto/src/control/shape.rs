@@ -58,13 +58,20 @@ impl Shape {
             let taken = match field {
                 Field::Message(shape) => shape.decoded_bytes(content)?,
                 Field::Messages(shape) => shape.decoded_bytes(content)?.saturating_mul(LIST_GROWTH),
-                Field::Numbers => content.len().max(1).saturating_mul(LIST_GROWTH * size_of::<u64>()),
+                Field::Numbers => count_numbers(content).saturating_mul(LIST_GROWTH * size_of::<u64>()),
                 Field::Values(size) => LIST_GROWTH * size,
             };
             bytes = bytes.saturating_add(taken);
         }
         Some(bytes)
     }
+}
+
+/// An upper bound on the 8-byte words that the `packed` numbers decode to. A varint ends with its only byte below 0x80,
+/// and fixed-size numbers keep their size. An unpacked number has no content.
+fn count_numbers(packed: &[u8]) -> usize {
+    let varints = packed.iter().filter(|byte| **byte < 0x80).count();
+    varints.max(packed.len().div_ceil(size_of::<u64>())).max(1)
 }
 
 /// Like [`decoded_bytes`] for a known `path`, which it looks up only once.

@@ -258,6 +258,7 @@ impl hyper::body::Body for MessageBody {
 mod tests {
     use common::path::COMPONENT_BYTES_MAX;
     use proto::control::Rpc;
+    use proto::files::v1 as files;
     use proto::mounts::v1 as mounts;
 
     use super::*;
@@ -279,5 +280,13 @@ mod tests {
         let linked_files = vec![proto::mounts::CHOSEN_NUMBER_MIN; 4096];
         let unsent = Some(mounts::UnsentChanges { delegation_id: 1, paths: vec![path; 96], linked_files });
         assert_fits(&mounts::ReturnDelegationsRequest { unsent, ..Default::default() });
+    }
+
+    #[test]
+    fn plan_that_avoids_all_nodes_of_a_rebuilt_cluster_fits() {
+        let node = 1 << 52;
+        let chunk =
+            files::ChunkRequest { avoid_nodes: vec![node; 16], avoid_primaries: vec![node; 64], ..Default::default() };
+        assert_fits(&files::PlanChunksRequest { chunks: vec![chunk; 64], ..Default::default() });
     }
 }
