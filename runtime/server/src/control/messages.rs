@@ -47,6 +47,9 @@ const MOUNT_LISTS: [&str; 3] = [
     "/dbfs.mounts.v1.Mounts/ReadDirectory",
     "/dbfs.mounts.v1.Mounts/ReturnDelegations",
 ];
+/// The report of a machine. It has a certificate for each disk, and each certificate has all names of the machine.
+const CHECK_IN: &str = "/dbfs.machines.v1.Machines/CheckIn";
+const CHECK_IN_BYTES_MAX: usize = 512 << 10;
 /// The limit on a request's decoded size, as a multiple of the limit on its encoded size. It has room for an update
 /// that has the most metadata entries possible, and has seen as many.
 const DECODED_MAX: usize = 5;
@@ -144,6 +147,7 @@ fn request_bytes_max(path: &str, for_members: bool) -> usize {
     match path {
         SEAL => CONTROL_MESSAGE_BYTES_MAX,
         CHANGE_OBJECTS => proto::objects::REQUEST_BYTES_MAX,
+        CHECK_IN => CHECK_IN_BYTES_MAX,
         _ if MOUNT_LISTS.contains(&path) => proto::mounts::REQUEST_BYTES_MAX,
         _ if KV_VALUES.contains(&path) => proto::kv::MESSAGE_BYTES_MAX,
         _ if path.starts_with(REGISTRY) => CLUSTER_REQUEST_BYTES_MAX,
@@ -259,6 +263,7 @@ mod tests {
     use common::path::COMPONENT_BYTES_MAX;
     use proto::control::Rpc;
     use proto::files::v1 as files;
+    use proto::machines::v1 as machines;
     use proto::mounts::v1 as mounts;
 
     use super::*;
@@ -288,5 +293,11 @@ mod tests {
         let chunk =
             files::ChunkRequest { avoid_nodes: vec![node; 16], avoid_primaries: vec![node; 64], ..Default::default() };
         assert_fits(&files::PlanChunksRequest { chunks: vec![chunk; 64], ..Default::default() });
+    }
+
+    #[test]
+    fn report_of_a_machine_with_many_disks_and_names_fits() {
+        let request = machines::CertificateRequest { certificate: vec![0; 3 << 10].into(), ..Default::default() };
+        assert_fits(&machines::CheckInRequest { certificates: vec![request; 128], ..Default::default() });
     }
 }
