@@ -1,5 +1,7 @@
 //! Applies one step of the plan of `dbfs apply`. If a step fails halfway, the next run plans the rest.
 
+use std::collections::BTreeSet;
+
 use client::access::{GrantKind, KeyCredentials, Rights};
 use client::buckets::ConfigureMode;
 use client::names::{NewUser, Role};
@@ -11,6 +13,9 @@ use super::passwords::Password;
 use super::step::{Action, Change, Kind, Step};
 use crate::output::failure::Failure;
 use crate::secret;
+
+/// This many of the longest user names fit into a request.
+const MEMBERS_PER_REQUEST_MAX: usize = 512;
 
 /// `password` is set if the step creates a user, and `credentials` if it is for a key that must exist.
 pub(super) async fn execute(
@@ -42,7 +47,9 @@ pub(super) async fn execute(
                 client.groups().create(name).await?;
             }
             if let [Change::Members { from, to }] = step.changes.as_slice() {
-                client.groups().change_members(name, &Vec::from_iter(to - from), &Vec::from_iter(from - to)).await?;
+                for (add, remove) in split_members(from, to) {
+                    client.groups().change_members(name, &add, &remove).await?;
+                }
             }
         }
         Kind::Grant(grantee) => {
@@ -63,6 +70,13 @@ pub(super) async fn execute(
         }
     }
     Ok(())
+}
+
+/// The users to add and to remove, for each request.
+fn split_members(from: &BTreeSet<String>, to: &BTreeSet<String>) -> Vec<(Vec<String>, Vec<String>)> {
+    let changed = Vec::from_iter(from ^ to);
+    let batches = changed.chunks(MEMBERS_PER_REQUEST_MAX);
+    batches.map(|names| names.iter().cloned().partition(|name| to.contains(name))).collect()
 }
 
 async fn apply_user(client: &Client, step: &Step, password: Option<String>) -> Result<(), Error> {
@@ -90,4 +104,16 @@ async fn apply_user(client: &Client, step: &Step, password: Option<String>) -> R
         client.users().set_enabled(name, enabled).await?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_change_of_members_takes_several_requests() {
+        let names = |numbers: std::ops::Range<u32>| Vec::from_iter(numbers.map(|number| format!("u{number:03}")));
+        let requests = split_members(&BTreeSet::from_iter(names(0..10)), &BTreeSet::from_iter(names(2..600)));
+        assert_eq!(requests, [(names(10..520), names(0..2)), (names(520..600), Vec::new())]);
+    }
 }
