@@ -1,7 +1,7 @@
 //! POSIX access control lists, and how metadata stores them together with a mode.
 //!
-//! Invariant (P12): next to an ACL, [`MODE`] holds a *narrow* mode, which gives nobody more than the ACL does. A mount
-//! of release 0.3.0 enforces only that mode. Any other value means that such a client has changed the mode, and counts
+//! Invariant (P9): next to an ACL, [`MODE`] holds a *narrow* mode, which gives nobody more than the ACL does. A program
+//! that ignores ACLs uses only that mode. Any other value means that such a program has changed the mode, and counts
 //! as a `chmod`.
 //!
 //! Storing the mode that `stat` shows would fail open: its group bits are the mask, which the owning group would get.

@@ -58,7 +58,7 @@ pub const OF_ACCESS: [&str; 3] = [MODE, UID, GID];
 pub const ACL: &str = "posix.acl";
 /// The ACL that a directory passes on to new entries.
 pub const DEFAULT_ACL: &str = "posix.default-acl";
-/// From feature level 21 on, new content keeps these keys too, unless its writer sets a [`MODE`].
+/// New content keeps these keys too, unless its writer sets a [`MODE`].
 pub const OF_ACLS: [&str; 2] = [ACL, DEFAULT_ACL];
 /// The Windows ACL ([`crate::acl::NT_XATTR`]) in base64. From feature level 22 on, new content keeps it, unless its
 /// writer brings another.

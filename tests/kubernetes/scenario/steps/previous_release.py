@@ -6,7 +6,7 @@ import pods
 from hosts import HOSTS, SPARE_HOST
 from installation import SIGNERS
 from pods import STEADY_WRITERS, Pod
-from programs import WORK, apply, kubectl, until
+from programs import WORK, kubectl, until
 
 from steps import chart, usage
 
@@ -46,16 +46,10 @@ def upgrade() -> None:
 
 def install() -> None:
     assert CHART.exists(), "set DBFS_PREVIOUS before you start the cluster"
-    # The chart of 0.3.0 lacks the quota that this cluster requires.
     kubectl("create", "namespace", "dbfs")
-    scope = {"scopeName": "PriorityClass", "operator": "In", "values": ["system-node-critical"]}
-    spec = {"hard": {"pods": "10"}, "scopeSelector": {"matchExpressions": [scope]}}
-    metadata = {"name": "by-hand", "namespace": "dbfs"}
-    apply({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": metadata, "spec": spec})
     installation.deploy("install", "previous", CHART)
     installation.log_in()
     installation.wait_until_healthy()
-    kubectl("-n", "dbfs", "delete", "resourcequota", "by-hand")
     usage.create_volumes()
     pods.start_writers(*STEADY_WRITERS)
 
