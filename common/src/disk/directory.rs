@@ -480,6 +480,17 @@ mod tests {
         }
     }
 
+    #[test]
+    fn empty_part_before_an_unaligned_one_skips_no_bytes() {
+        let stored = tempfile::NamedTempFile::new().unwrap();
+        // Without `O_DIRECT`, so that the alignment code runs on every file system.
+        let opened = OpenFile { file: stored.reopen().unwrap(), direct: true, _lock: stored.reopen().unwrap().into() };
+        let unaligned = Bytes::from(vec![9; PAGE_BYTES + 1]).slice(1..);
+        let parts = vec![page(1), Bytes::new(), unaligned, page(3), Bytes::new()];
+        write_fully(&opened, parts.clone(), 0).unwrap();
+        assert_eq!(std::fs::read(stored.path()).unwrap(), parts.concat());
+    }
+
     /// Operations queued for a hung disk would hold memory that other disks need.
     #[tokio::test]
     async fn operations_are_rejected_while_every_thread_hangs() {
