@@ -2,7 +2,8 @@
 //! permission checks.
 
 use cli::options::{ACCESS_KEY_ID, Environment, SECRET_ACCESS_KEY};
-use client::access::{KeyCredentials, Rights};
+use client::access::{GrantKind, Grantee, KeyCredentials, Rights};
+use client::names::{BrowseOptions, ListOptions, ListOrder};
 use client::upload::{Source, UploadOptions};
 use client::{Client, Error};
 use common::error::Kind;
@@ -98,6 +99,23 @@ async fn refused_call_stops_apply_and_bucket_deletion_before_anything_changes() 
     user.dbfs(&["apply", "-f", &file]).await.fails(2, "E_FEATURE_LEVEL");
     user.dbfs(&["bucket", "delete", "me", "--force", "--yes"]).await.fails(2, "E_FEATURE_LEVEL");
     assert_eq!(user.fake.world.count("set quota") + user.fake.world.count("delete"), 0);
+}
+
+#[tokio::test]
+async fn shares_and_the_order_by_mtime_are_refused_until_the_level_has_risen() {
+    let (fake, client) = Fake::start_with_client(2).await;
+    let bucket = path("/me");
+    let mut by_mtime = BrowseOptions::default();
+    by_mtime.order = Some(ListOrder::Mtime);
+    let list = |further| client.files().browse(&bucket, ListOptions::default(), further).all();
+    let ada = Grantee::User("ada".to_owned());
+    let shared = client.grants().change_of_kind(GrantKind::Share, &bucket, &ada, Rights::READ, Rights::NONE).await;
+    for error in [shared.unwrap_err(), list(by_mtime).await.unwrap_err()] {
+        assert!(error.code() == "E_FEATURE_LEVEL" && common::error::chain(&error).contains("level 22"), "{error:?}");
+    }
+    list(BrowseOptions::default()).await.unwrap();
+    fake.world.state().feature_level += 1;
+    list(by_mtime).await.unwrap();
 }
 
 #[tokio::test]

@@ -60,6 +60,23 @@ mod tests {
     }
 
     #[test]
+    fn command_that_fits_the_previous_level_is_unchanged() {
+        let item = log::PublishItem {
+            replica: Some(Default::default()),
+            kept: Some(Default::default()),
+            ..Default::default()
+        };
+        for original in [
+            Command::Delete(log::Delete { wall_millis: 1, permanent: true, ..Default::default() }),
+            Command::Publish(log::Publish { items: vec![item], ..Default::default() }),
+        ] {
+            let mut command = original.clone();
+            downgrade(&mut command, levels::PREVIOUS_LEVEL);
+            assert_eq!(command, original);
+        }
+    }
+
+    #[test]
     fn downgraded_deletion_keeps_its_digest() {
         let mut command = deletion_of_part();
         downgrade(&mut command, levels::PREVIOUS_LEVEL);
