@@ -35,8 +35,6 @@
 //! - its record (addresses, name, zone, host, highest supported feature level, key digests);
 //! - its time of deactivation and its `VotePolicy`.
 //!
-//! A row whose id is the timeline shows that the group was rebuilt at a new address (`state/new_timeline.rs`).
-//!
 //! `identity`, `key.pem` and `state.current` are replaced atomically and durably. Startup removes every `state-N.db`
 //! except the one that `state.current` names.
 

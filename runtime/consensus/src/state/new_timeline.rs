@@ -82,7 +82,9 @@ impl<M: Machine> StagedState<M> {
         let level = self.machine.level().get();
         self.machine.start_timeline(&tx, at).map_err(failure)?;
         history::tables::clear(&tx, &mut self.position).map_err(failure)?;
-        if !keep_only(&tx, at, own, &Record { level, ..record.clone() }).map_err(failure)? {
+        let members = tables::members(&tx)?;
+        record_new_place(&mut self.position, own, record, &members);
+        if !keep_only(&tx, at, own, &Record { level, ..record.clone() }, &members).map_err(failure)? {
             return Err(schema::invalid("this member was decommissioned: use another one"));
         }
         let (timeline, cluster_time) = (at.timeline.get(), at.now.as_millis());
@@ -97,40 +99,27 @@ impl<M: Machine> StagedState<M> {
     }
 }
 
-/// Leaves a row whose id is the timeline, unless `own` takes the place of one of `members` (see
-/// [`tables::is_rebuilt_elsewhere`]). A new member gets that id itself. For any other, a forgotten row without keys
-/// keeps its former address.
-fn record_new_place(
+/// Records whether `own` takes the place of none of `members`, and the address that its row then loses.
+fn record_new_place(position: &mut Position, own: &Identity, record: &Record, members: &[MemberRow]) {
+    let is_replaced = |member: &MemberRow| member.record.control == record.control && member.record.host == record.host;
+    position.is_rebuilt_elsewhere = !members.iter().any(is_replaced);
+    if position.is_rebuilt_elsewhere
+        && let Some(former) = members.iter().find(|member| member.node == own.node)
+    {
+        position.replaced_addresses.insert(0, former.record.control.clone());
+        position.replaced_addresses.truncate(tables::FORMER_ADDRESSES_MAX as usize);
+    }
+}
+
+/// Makes `own` the only active member. The others can rejoin under their ids. Returns false if `own` is retired.
+fn keep_only(
     tx: &Connection,
     at: &RebuildContext,
     own: &Identity,
     record: &Record,
     members: &[MemberRow],
-) -> rusqlite::Result<()> {
-    let timeline = at.timeline.get();
-    let is_replaced = |member: &MemberRow| member.record.control == record.control && member.record.host == record.host;
-    if own.node == timeline || members.iter().any(is_replaced) {
-        return Ok(());
-    }
-    let former = members.iter().find(|member| member.node == own.node).map(|member| member.record.control.clone());
-    let former = Record { control: former.unwrap_or_default(), ..Record::default() };
-    tx.execute(
-        "INSERT OR IGNORE INTO consensus_members (node, nonce, active, record, aside_since) VALUES (?1, ?2, 2, ?3, ?4)",
-        params![
-            timeline.cast_signed(),
-            timeline.to_be_bytes().to_vec(),
-            former.encode_to_vec(),
-            at.now.as_millis().cast_signed()
-        ],
-    )
-    .map(drop)
-}
-
-/// Makes `own` the only active member. The others can rejoin under their ids. Returns false if `own` is retired.
-fn keep_only(tx: &Connection, at: &RebuildContext, own: &Identity, record: &Record) -> rusqlite::Result<bool> {
-    let members = tables::members(tx).map_err(|error| rusqlite::Error::ToSqlConversionFailure(error.into()))?;
-    record_new_place(tx, at, own, record, &members)?;
-    for member in members.iter() {
+) -> rusqlite::Result<bool> {
+    for member in members {
         // A member with a data address is deactivated (`active` = 0), so that administrators still see it. Other
         // members are forgotten (`active` = 2).
         let active = if member.record.data.is_empty() { 2 } else { 0 };

@@ -24,7 +24,7 @@ const MEMBERS_PER_KEY_MAX: usize = 8;
 pub(super) const RETIRED: i64 = 3;
 /// The maximum number of forgotten members whose keys are kept.
 const FORGOTTEN_MAX: u32 = 1000;
-const FORMER_ADDRESSES_MAX: u32 = 64;
+pub(super) const FORMER_ADDRESSES_MAX: u32 = 64;
 
 /// Loads the state machine's log position and the membership; `None` in a new file.
 pub(crate) fn load(connection: &Connection) -> io::Result<Option<(Position, schema::Membership)>> {
@@ -75,12 +75,14 @@ pub fn set_level_of_tables(tables: &Connection, level: FeatureLevel) -> rusqlite
 /// # Errors
 /// The database is broken.
 pub fn is_rebuilt_elsewhere(tables: &Connection) -> rusqlite::Result<bool> {
-    let timeline = stored_position(tables)?.timeline.cast_signed();
+    let position = stored_position(tables)?;
+    // A rebuild by release 0.4.0 has not set the field. If it has added a member, that member's id is the timeline.
     let query = "SELECT EXISTS (SELECT 1 FROM consensus_members WHERE node = nullif(?1, 0))";
-    tables.query_row(query, [timeline], |row| row.get(0))
+    Ok(position.is_rebuilt_elsewhere || tables.query_row(query, [position.timeline.cast_signed()], |row| row.get(0))?)
 }
 
-/// The control addresses of the members that were forgotten last. A rebuild forgets the members without a data address.
+/// The control addresses that rebuilds have replaced, and those of the members that were forgotten last. A rebuild
+/// forgets the members without a data address.
 ///
 /// # Errors
 /// The database is broken.
@@ -88,7 +90,7 @@ pub fn former_addresses(tables: &Connection) -> rusqlite::Result<Vec<String>> {
     let query = "SELECT record FROM consensus_members WHERE active = 2 ORDER BY aside_since DESC, node LIMIT ?1";
     let mut statement = tables.prepare(query)?;
     let mut rows = statement.query([FORMER_ADDRESSES_MAX])?;
-    let mut addresses = Vec::new();
+    let mut addresses = stored_position(tables)?.replaced_addresses;
     while let Some(row) = rows.next()? {
         let record = Record::decode(row.get_ref(0)?.as_blob()?).map_err(damaged_blob)?;
         addresses.extend(Some(record.control).filter(|address| !address.is_empty()));
