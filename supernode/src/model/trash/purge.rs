@@ -28,9 +28,9 @@ use crate::model::levels;
 use crate::model::names::subtree_totals;
 use crate::model::safeguard::{self, Target};
 use crate::model::trash::purger::{Demand, Purger, Scope};
+use crate::model::trash::spare;
 use crate::model::trash::trash_item::{self, Item};
 use crate::model::trash::work::Work;
-use crate::model::trash::{series, spare};
 use crate::model::upgrade::added::AddedAt;
 use crate::model::upgrade::old_levels;
 use crate::model::versions::version;
@@ -183,7 +183,7 @@ impl<'a> Purge<'a> {
                     record(at, self.cause, &item, limit)?;
                 }
                 // With its new deadline, an item that has just been deleted looks as if that was permanent.
-                series::record_release(at.tables, &item)?;
+                work.mark_series(at, &item)?;
                 trash_item::set_due(at.tables, item.id, at.now)?;
                 item.due = at.now;
             }

@@ -208,10 +208,10 @@ pub(crate) fn mark_incomplete(tables: &Connection, trash_id: u64) -> rusqlite::R
     TABLES.execute(tables, "UPDATE trashed_series SET is_incomplete = 1 WHERE trash_id = ?1", [sql(trash_id)])
 }
 
-/// Call this before `item` expires or is purged.
-pub(super) fn record_release(tables: &Connection, item: &Item) -> rusqlite::Result<()> {
+/// Call this before `item` expires or is purged. Returns the number of directories that it has visited.
+pub(super) fn record_release(tables: &Connection, item: &Item) -> rusqlite::Result<u32> {
     if !TABLES.exist(tables)? || !needs(tables, item)? {
-        return Ok(());
+        return Ok(0);
     }
     let mark_open = "UPDATE deletion_series SET is_incomplete = 1 WHERE directory_id = ?1 AND trash_id < ?2";
     let query = "SELECT * FROM trashed_series WHERE path = ?1 AND trash_id > ?2 ORDER BY trash_id LIMIT 1";
@@ -227,7 +227,7 @@ pub(super) fn record_release(tables: &Connection, item: &Item) -> rusqlite::Resu
             mark_incomplete(tables, series.trash_id)?;
         }
     }
-    Ok(())
+    Ok(ancestors(&item.path).count() as u32)
 }
 
 /// Call this when a rule has moved the version `record` from the history of `slot` to the trash. An open series needs

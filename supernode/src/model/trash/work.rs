@@ -16,6 +16,9 @@ use crate::model::trash::series;
 use crate::model::trash::trash_item::{self, Item, Origin, TrashRetention};
 use crate::model::versions::{release, version};
 
+/// Marking the series in this many directories above an item counts as one row.
+const DIRECTORIES_PER_ROW: u32 = 8;
+
 /// The remaining row budget of a command, and the versions that it has released.
 pub(super) struct Work {
     pub(super) left: u32,
@@ -30,7 +33,7 @@ impl Work {
 
     /// Releases an expired item, or as much of it as the budget allows.
     pub(super) fn release_item(&mut self, at: ApplyContext<'_>, item: &Item) -> rusqlite::Result<()> {
-        series::record_release(at.tables, item)?;
+        self.mark_series(at, item)?;
         match item.content()? {
             Content::Version(id) => {
                 self.release(at, id)?;
@@ -42,6 +45,12 @@ impl Work {
                 self.empty_directory(at, item, id)
             }
         }
+    }
+
+    /// Runs [`series::record_release`], whose cost grows with the depth of `item`.
+    pub(super) fn mark_series(&mut self, at: ApplyContext<'_>, item: &Item) -> rusqlite::Result<()> {
+        self.left = self.left.saturating_sub(series::record_release(at.tables, item)? / DIRECTORIES_PER_ROW);
+        Ok(())
     }
 
     fn release(&mut self, at: ApplyContext<'_>, id: VersionId) -> rusqlite::Result<()> {

@@ -118,6 +118,18 @@ fn restore_reports_a_file_that_has_left_the_trash() {
     }
 }
 
+#[test]
+fn release_of_a_deep_file_takes_more_of_the_row_budget() {
+    let mut group = TestGroup::new();
+    for name in ["f", "g"] {
+        let path = format!("/ada{}/{name}", "/d".repeat(31));
+        group.put("ada", &path);
+        assert_eq!(group.delete("ada", &path, false), "ok");
+    }
+    group.now += KEEP_MILLIS;
+    assert_eq!(group.expire(5), (2, 2));
+}
+
 /// Purges the oldest item of the trash, which must be `sub/f`.
 fn purge_file(group: &mut TestGroup) {
     let bucket_id = group.bucket("ada").id.get();
