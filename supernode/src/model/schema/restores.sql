@@ -75,6 +75,15 @@ CREATE TABLE trashed_series (
 ) STRICT;
 CREATE INDEX trashed_series_by_path ON trashed_series (path, trash_id);
 
+-- For a version in the trash, the last row of its key's history that can be older. See `model/trash/series.rs`.
+CREATE TABLE trashed_sequences (
+    trash_id INTEGER PRIMARY KEY,
+    sequence INTEGER NOT NULL
+) STRICT;
+CREATE TRIGGER trashed_sequence_removed AFTER DELETE ON trash WHEN old.kind = 1 BEGIN
+    DELETE FROM trashed_sequences WHERE trash_id = old.trash_id;
+END;
+
 -- Unfinished restores of such directories. See `model/write/restore_content.rs`.
 CREATE TABLE directory_restores (
     trash_id      INTEGER NOT NULL,

@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use common::ids::{DirectoryId, UserId};
+use common::ids::{DirectoryId, UserId, VersionId};
 use common::time::ClusterTime;
 use raft_server::row::{self, NUMBER_MAX, TableRow, sql};
 use rusqlite::Connection;
@@ -250,6 +250,19 @@ pub(crate) fn record_expired_version(tables: &Connection, slot: &Slot, record: &
         }
     }
     Ok(())
+}
+
+/// Records that the version `id`, which has just entered the trash, is newer than its key's history up to `sequence`.
+pub(in crate::model) fn record_sequence(tables: &Connection, id: VersionId, sequence: u64) -> rusqlite::Result<()> {
+    let statement = "INSERT OR REPLACE INTO trashed_sequences SELECT trash_id, ?2 FROM versions WHERE version_id = ?1";
+    TABLES.execute(tables, statement, (sql(id), sql(sequence)))
+}
+
+/// Whether the version of `item` was published after `record` of the same key. Version ids cannot show that, because
+/// they follow the order in which uploads opened.
+pub(in crate::model) fn is_newer(tables: &Connection, item: &Item, record: &Record) -> rusqlite::Result<bool> {
+    let query = "SELECT EXISTS (SELECT 1 FROM trashed_sequences WHERE trash_id = ?1 AND sequence >= ?2)";
+    TABLES.one(tables, query, (sql(item.id), sql(record.sequence)))
 }
 
 /// The paths of the directories above `path`, beginning with its bucket.

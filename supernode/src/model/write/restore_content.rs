@@ -253,8 +253,9 @@ impl Step<'_> {
             return Ok(Visit::Skipped);
         }
         // An earlier version may have moved from the history to the trash during the deletion.
-        if let Content::Version(id) = item.content()?
-            && self.deleted_version(&(key_of_path(&self.from) + below))?.is_some_and(|deleted| deleted.version > id)
+        if item.content()?.version().is_some()
+            && let Some(deleted) = self.deleted_version(&(key_of_path(&self.from) + below))?
+            && !series::is_newer(at.tables, item, &deleted)?
         {
             return Ok(Visit::Skipped);
         }

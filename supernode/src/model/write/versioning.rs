@@ -29,7 +29,7 @@ use crate::model::names::slot::{self, Slot};
 use crate::model::names::{arrival, below, change_time, inode, tree};
 use crate::model::safeguard::{self, Target};
 use crate::model::trash::trash_item::{self, Origin, TrashRetention};
-use crate::model::trash::{open_items, spare, trashed_keys};
+use crate::model::trash::{open_items, series, spare, trashed_keys};
 use crate::model::upgrade::old_levels;
 use crate::model::versions::version::{self, Version};
 use crate::model::versions::{edited, extents, release};
@@ -314,7 +314,11 @@ impl Editor<'_> {
 
     fn discard_earlier(&self, slot: &Slot, record: &Record) -> rusqlite::Result<()> {
         history::remove(self.at.tables, record)?;
-        if record.marker { Ok(()) } else { self.put_in_trash(slot, record.version) }
+        if record.marker {
+            return Ok(());
+        }
+        self.put_in_trash(slot, record.version)?;
+        series::record_sequence(self.at.tables, record.version, record.sequence)
     }
 
     pub(super) fn put_in_trash(&self, slot: &Slot, id: VersionId) -> rusqlite::Result<()> {
@@ -344,6 +348,9 @@ impl Editor<'_> {
                 trashed_keys::insert(tables, id, rest)?;
             }
             _ => trash_item::put_version(tables, id, &origin, trash)?,
+        }
+        if self.keeps_history() && slot.current == Some(id) {
+            series::record_sequence(tables, id, counter::HISTORY.get(tables)?)?;
         }
         if self.disposal.is_open {
             open_items::record(self.at, id)?;

@@ -248,6 +248,31 @@ fn version_that_expires_during_the_deletion_does_not_take_the_place_of_the_file(
 }
 
 #[test]
+fn upload_that_opened_first_and_was_published_last_returns() {
+    let mut group = TestGroup::with_home(true);
+    let slow = group.open("ada", "/ada/home/sub/f");
+    let earlier = group.put("ada", "/ada/home/sub/f").get();
+    assert_eq!(group.publish(slow, 100), "ok");
+    group.delete_part_of_home("/ada/home/sub/f");
+    expire_version(&mut group, earlier);
+    group.delete_home(Deletion::Command, &["/ada/home/a", "/ada/home/z"]);
+    group.restore_all("/ada/home", "", "");
+    assert_eq!(group.entry("/ada/home/sub/f").version, slow.get());
+}
+
+#[test]
+fn null_version_returns_instead_of_the_version_that_it_replaced_during_the_deletion() {
+    let mut group = TestGroup::with_home(true);
+    suspend_versioning(&mut group);
+    group.delete_part_of_home("/ada/home/a");
+    group.put_small("ada", "/ada/home/z", b"deleted");
+    group.delete_home(Deletion::Command, &["/ada/home/sub/f", "/ada/home/z"]);
+    group.restore_all("/ada/home", "", "");
+    assert_eq!(group.entry("/ada/home/z").digest, digest(b"deleted"));
+    assert_eq!(group.count("trashed_sequences"), 0);
+}
+
+#[test]
 fn restore_reports_a_subdirectory_that_cannot_be_merged() {
     let mut group = TestGroup::with_home(false);
     for path in ["/ada/home/sub/restored", "/ada/home/sub/replaced"] {

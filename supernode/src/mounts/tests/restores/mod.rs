@@ -29,6 +29,7 @@ pub(super) fn fill_tables(group: &TestGroup) {
     let rows = "INSERT INTO former_entries VALUES (1, 'gone', 1, 1, 1, 1, 1 << 60, 1, NULL, 0, zeroblob(32), x'');
                 INSERT INTO deletion_series VALUES (1 << 40, 1, 0, 1, 1, 1, 1, 0);
                 INSERT INTO trashed_series VALUES (1 << 40, '/ada/gone', 1, 1, 1, 1, 0);
+                INSERT INTO trashed_sequences VALUES (1 << 40, 1);
                 INSERT INTO directory_restores VALUES (1 << 40, 1, '/ada/gone', 0, 1, NULL, '')";
     group.tables.execute_batch(rows).unwrap();
 }
@@ -38,6 +39,7 @@ pub(super) fn read_tables(tables: &Connection) -> rusqlite::Result<()> {
     row::all::<u64>(tables, "SELECT weight FROM former_totals", [])?;
     row::all::<Open>(tables, "SELECT * FROM deletion_series", [])?;
     row::all::<Series>(tables, "SELECT * FROM trashed_series", [])?;
+    row::all::<(u64, u64)>(tables, "SELECT * FROM trashed_sequences", [])?;
     row::all::<Progress>(tables, "SELECT * FROM directory_restores", []).map(drop)
 }
 
