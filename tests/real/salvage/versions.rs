@@ -257,6 +257,23 @@ fn versions_join_those_of_the_target_and_remove_none() {
 }
 
 #[test]
+fn deleted_directory_of_the_target_does_not_stand_for_one_with_other_content() {
+    let with_deleted_directory = |text: &str| {
+        let store = Store::start();
+        store.admin.ok("bucket create docs");
+        store.put("docs", "dir/sub/inner", text);
+        store.admin.ok("delete -r --yes /docs/dir");
+        store
+    };
+    let source = with_deleted_directory("one").stop();
+    let target = with_deleted_directory("own");
+    for _ in 0..2 {
+        target.salvage(0, &source, "");
+        assert_eq!(target.trash("docs"), ["/docs/dir"; 2]);
+    }
+}
+
+#[test]
 fn lost_copy_in_the_target_is_replaced_or_reported() {
     let text = "last".repeat(6000);
     let source = Store::start();

@@ -42,17 +42,16 @@ impl Listing {
         Ok(Self(items))
     }
 
-    /// Whether the trash has a copy of the item that no other item has claimed. `is_copy` compares a file's content.
+    /// Whether the trash has a copy of the item that no other item has claimed. `is_copy` compares the content.
     fn claim(
         &mut self,
         staged: &Staged,
-        target: &Installation,
-        mut is_copy: impl FnMut(&RemotePath, VersionId) -> Result<bool, Failure>,
+        mut is_copy: impl FnMut(&TrashItem) -> Result<bool, Failure>,
     ) -> Result<bool, Failure> {
         for path in [&staged.path, &staged.item.path] {
             let Some(items) = self.0.get_mut(&(path.to_string(), staged.item.size)) else { continue };
             for (index, item) in items.iter().enumerate() {
-                if item.version.map_or_else(|| is_intact(target, item), |version| is_copy(path, version))? {
+                if is_copy(item)? {
                     items.remove(index);
                     return Ok(true);
                 }
@@ -69,8 +68,9 @@ impl Listing {
     ) -> Result<bool, Failure> {
         let id = VersionId::new(staged.item.target);
         let mut content = None;
-        self.claim(staged, target, |path, version| {
-            let Some(digest) = target.digest_of(path, version)? else { return Ok(false) };
+        self.claim(staged, |item| {
+            let Some(version) = item.version else { return has_same_files(tree, &staged.item, target, item) };
+            let Some(digest) = target.digest_of(&item.path, version)? else { return Ok(false) };
             // A file that cannot be read is reported when it is copied.
             let content = content.get_or_insert_with(|| tree.content(id, &staged.item.path).ok());
             Ok(content.as_ref().is_some_and(|it| it.has_digest(digest.bytes(), &tree.report.shutdown).unwrap_or(false)))
@@ -78,17 +78,34 @@ impl Listing {
     }
 }
 
-/// Whether the deleted `directory` is still in the trash, and has no lost file.
-fn is_intact(target: &Installation, directory: &TrashItem) -> Result<bool, Failure> {
+/// The files of the deleted `directory`. `None` if it has left the trash, or has a lost file.
+fn list_intact(target: &Installation, directory: &TrashItem) -> Result<Option<BTreeMap<String, VersionId>>, Failure> {
+    let mut files = BTreeMap::new();
     let mut pending = vec![directory.clone()];
     while let Some(directory) = pending.pop() {
-        let Some(children) = target.find(target.client.trash().children(&directory).all())? else { return Ok(false) };
+        let Some(children) = target.find(target.client.trash().children(&directory).all())? else { return Ok(None) };
         if children.iter().any(|child| child.lost) {
-            return Ok(false);
+            return Ok(None);
         }
+        files.extend(children.iter().filter_map(|child| Some((child.path.to_string(), child.version?))));
         pending.extend(children.into_iter().filter(|item| item.version.is_none()));
     }
-    Ok(true)
+    Ok(Some(files))
+}
+
+/// Whether the target's deleted directory `copy` has exactly the files of `item`, with their content.
+fn has_same_files(tree: &mut Tree<'_>, item: &Item, target: &Installation, copy: &TrashItem) -> Result<bool, Failure> {
+    let Some(mut files) = list_intact(target, copy)? else { return Ok(false) };
+    let report = tree.report;
+    let mut is_same = true;
+    tree.walk_item(item, &mut |entry| {
+        let Some(content) = entry.content.as_ref().filter(|_| is_same && !entry.is_marker()) else { return Ok(()) };
+        let path = entry.path.as_str().replacen(item.path.as_str(), copy.path.as_str(), 1);
+        let digest = files.remove(&path).map(|version| target.digest_of(&copy.path, version)).transpose()?.flatten();
+        is_same = digest.is_some_and(|digest| content.has_digest(digest.bytes(), &report.shutdown).unwrap_or(false));
+        report.check_interrupt()
+    })?;
+    Ok(is_same && files.is_empty())
 }
 
 /// An item and its place before the move.
@@ -161,7 +178,7 @@ pub(super) fn recreate(
 pub(super) fn report_purged(recreated: &[Staged], target: &Installation, report: &Report) -> Result<(), Failure> {
     let mut listing = Listing::read(target)?;
     for staged in recreated {
-        if !listing.claim(staged, target, |_, _| Ok(true))? {
+        if !listing.claim(staged, |item| Ok(item.version.is_some() || list_intact(target, item)?.is_some()))? {
             let message = "the target's trash has not kept it; salvage to a directory with --trash";
             let failure = Failure::of(ErrorCode::BucketState, message);
             report.record_lost_entry(staged.item.path.as_str(), staged.item.origin, failure)?;
