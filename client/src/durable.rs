@@ -10,9 +10,28 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use common::disk::{parent, sync_file, write_with};
+use rustix::fs::FsWord;
 use rustix::io::Errno;
 
 use crate::pinned::PinnedPath;
+
+/// The `statfs(2)` types of SMB 1 and of its successors.
+const SMB_FILE_SYSTEMS: [FsWord; 2] = [0xff53_4d42, 0xfe53_4d42];
+
+/// The result of [`try_lock`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Locking {
+    Acquired,
+    /// Another process holds the lock.
+    Busy,
+    /// The file system has no locks.
+    Unsupported,
+}
+
+/// Whether `file` is on SMB, where a lock also refuses writes through the holder's other descriptors.
+pub(crate) fn is_on_smb(file: &File) -> bool {
+    rustix::fs::fstatfs(file).is_ok_and(|found| SMB_FILE_SYSTEMS.contains(&found.f_type))
+}
 
 fn is_one_of(error: &io::Error, errnos: &[Errno]) -> bool {
     errnos.iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
@@ -104,20 +123,20 @@ pub fn write(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     write_with(path, content, mode, |file| sync(file, path), rename)
 }
 
-/// Locks `file` at `path` for this process. Returns `false` if another process holds the lock. If the file system does
-/// not support locks, always returns `true`.
+/// Locks `file` at `path` for this process. Call it only once: on SMB, a lock also conflicts with its own repetition.
 ///
 /// # Errors
 /// Any operating system error, unless it only means that locks are unsupported.
-pub fn try_lock(file: &File, path: &Path) -> io::Result<bool> {
+pub(crate) fn try_lock(file: &File, path: &Path) -> io::Result<Locking> {
     match file.try_lock() {
-        Ok(()) => Ok(true),
-        Err(TryLockError::WouldBlock) => Ok(false),
-        Err(TryLockError::Error(error)) => ignore_unsupported_lock(error, path).map(|()| true),
+        Ok(()) => Ok(Locking::Acquired),
+        Err(TryLockError::WouldBlock) => Ok(Locking::Busy),
+        Err(TryLockError::Error(error)) if is_one_of(&error, &[Errno::ACCESS]) && is_on_smb(file) => Ok(Locking::Busy),
+        Err(TryLockError::Error(error)) => ignore_unsupported_lock(error, path).map(|()| Locking::Unsupported),
     }
 }
 
-/// Like [`try_lock`], but waits until the lock is free.
+/// Waits until `file` at `path` is locked for this process. Succeeds at once if the file system has no locks.
 pub fn lock(file: &File, path: &Path) -> io::Result<()> {
     file.lock().or_else(|error| ignore_unsupported_lock(error, path))
 }

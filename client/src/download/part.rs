@@ -29,7 +29,7 @@ use super::manifest::Chunk;
 use super::sink::FileOptions;
 use super::sparse;
 use crate::buffer::{BufferPool, FRAME_BYTES};
-use crate::durable;
+use crate::durable::{self, Locking};
 use crate::error::Error;
 use crate::pinned::PinnedPath;
 
@@ -50,6 +50,7 @@ const DIRECT_FILE_BYTES_MIN: u64 = 8 << 20;
 /// A locked part file. All methods block on the disk.
 pub(super) struct PartFile {
     file: File,
+    locking: Locking,
     path: PinnedPath,
     target: PinnedPath,
     options: FileOptions,
@@ -126,15 +127,15 @@ const fn completed_ranges(offset: u64, length: u64) -> Option<(u64, NonZeroU64)>
 
 /// Locks the part file at `path`, which is created with `mode` if necessary. Others may have a leftover open, so it is
 /// replaced unless it has the access of a new part file, or that of `model`, which the complete file will get.
-fn open_or_create(path: &PinnedPath, mode: u32, model: Option<&PinnedPath>) -> Result<File, Error> {
+fn open_or_create(path: &PinnedPath, mode: u32, model: Option<&PinnedPath>) -> Result<(File, Locking), Error> {
     match path.open(OFlags::RDWR | OFlags::NOFOLLOW, 0) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         opened => {
-            let leftover = lock(opened, path)?;
+            let (leftover, locking) = lock(opened, path)?;
             if model.is_some_and(|model| local_access::have_same_access(&leftover, model))
                 || local_access::has_access_of_new_file(&leftover, path, mode)
             {
-                return Ok(leftover);
+                return Ok((leftover, locking));
             }
             path.remove_file().map_err(|error| Error::local("replace", path.path(), error))?;
         }
@@ -142,7 +143,7 @@ fn open_or_create(path: &PinnedPath, mode: u32, model: Option<&PinnedPath>) -> R
     lock(path.create_new(mode), path)
 }
 
-fn lock(opened: io::Result<File>, part: &PinnedPath) -> Result<File, Error> {
+fn lock(opened: io::Result<File>, part: &PinnedPath) -> Result<(File, Locking), Error> {
     let path = part.path();
     let busy =
         || Error::local("write", path, io::Error::new(io::ErrorKind::ResourceBusy, "another download is writing it"));
@@ -150,9 +151,9 @@ fn lock(opened: io::Result<File>, part: &PinnedPath) -> Result<File, Error> {
         io::ErrorKind::AlreadyExists => busy(),
         _ => Error::local("create", path, error),
     })?;
-    let locked = durable::try_lock(&file, path).map_err(|error| Error::local("lock", path, error))?;
+    let locking = durable::try_lock(&file, path).map_err(|error| Error::local("lock", path, error))?;
     // After this process opened the file, another download may have renamed it to the target and released the lock.
-    if locked && is_at(&file, part) { Ok(file) } else { Err(busy()) }
+    if locking != Locking::Busy && is_at(&file, part) { Ok((file, locking)) } else { Err(busy()) }
 }
 
 /// Whether `path` still names `file`.
@@ -201,13 +202,15 @@ impl PartFile {
         let path = part_file_path(target, tag)?;
         let replaces = replaces_file(target, options)?;
         let mode = if replaces { OWNER_ONLY } else { options.mode | OWNER_ONLY };
-        let file = open_or_create(&path, mode, (replaces && options.keeps_mode).then_some(target))?;
+        let (file, locking) = open_or_create(&path, mode, (replaces && options.keeps_mode).then_some(target))?;
         let held = file.metadata().is_ok_and(|metadata| metadata.blocks() > 0);
-        let direct = if options.fsync && length >= DIRECT_FILE_BYTES_MIN { open_direct(&file, &path) } else { None };
+        let is_direct = options.fsync && length >= DIRECT_FILE_BYTES_MIN && !durable::is_on_smb(&file);
+        let direct = if is_direct { open_direct(&file, &path) } else { None };
         let part = Self {
             is_resumed: resume && file.metadata().is_ok_and(|metadata| metadata.len() > 0),
             preallocates: direct.is_some() && has_room(&file, length),
             file,
+            locking,
             path,
             target: target.clone(),
             options,
@@ -238,7 +241,7 @@ impl PartFile {
     pub(super) fn discard(target: &PinnedPath, tag: &str) {
         if let Ok(path) = part_file_path(target, tag)
             && let Ok(file) = path.open(OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK, 0)
-            && durable::try_lock(&file, path.path()).unwrap_or(false)
+            && durable::try_lock(&file, path.path()).is_ok_and(|locking| locking != Locking::Busy)
             && is_at(&file, &path)
         {
             let _ = path.remove_file();
@@ -376,7 +379,7 @@ impl PartGuard {
     /// Deletes the part file and returns `None` if its file system has no locks. Another download could then write
     /// other content into it (P3).
     pub(super) fn if_locked(mut self) -> Option<Self> {
-        if self.part.file.try_lock().is_ok() {
+        if self.part.locking == Locking::Acquired {
             return Some(self);
         }
         self.verdict = PartFileState::Useless;
@@ -486,9 +489,19 @@ mod tests {
         guard.part.write(0, b"old").unwrap();
         let path = guard.part.path.clone();
         // Such a descriptor refuses locks, as some file systems do.
-        let unlockable = path.open(OFlags::PATH, 0);
-        Arc::get_mut(&mut guard.part).unwrap().file = unlockable.unwrap();
+        let (_, locking) = lock(path.open(OFlags::PATH, 0), &path).unwrap();
+        Arc::get_mut(&mut guard.part).unwrap().locking = locking;
         assert!(guard.if_locked().is_none() && !path.path().exists());
+    }
+
+    #[test]
+    fn part_file_whose_lock_cannot_be_repeated_is_used() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut guard = open(&directory.path().join("f"), true, 3);
+        // A second descriptor conflicts with the lock, as the first one does on SMB.
+        let second = guard.part.path.open(OFlags::RDWR, 0).unwrap();
+        let _holder = std::mem::replace(&mut Arc::get_mut(&mut guard.part).unwrap().file, second);
+        assert!(guard.if_locked().is_some());
     }
 
     #[test]
