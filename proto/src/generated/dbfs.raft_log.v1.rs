@@ -87,6 +87,13 @@ pub struct Position {
     /// Absent before the first BeginEra entry of the timeline.
     #[prost(message, optional, tag = "30")]
     pub history: ::core::option::Option<HistoryState>,
+    /// Whether the last rebuild has not taken the host and the address of a former member. Release 0.4.0 drops this
+    /// field and the next, so only a group with a later feature level can rely on them.
+    #[prost(bool, tag = "71")]
+    pub is_rebuilt_elsewhere: bool,
+    /// The control addresses that such rebuilds have replaced in the row of their member, newest first.
+    #[prost(string, repeated, tag = "72")]
+    pub replaced_addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The leadership in force.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
