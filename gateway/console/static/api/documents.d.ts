@@ -14,6 +14,14 @@ export interface components {
             rights: components["schemas"]["Right"][];
             user: string;
         };
+        AccessStatus: {
+            access_keys: number;
+            audit_bytes: number;
+            audit_bytes_max: number;
+            buckets: number;
+            grants: number;
+            groups: number;
+        };
         AuditRecord: {
             access_key_id: string;
             action: string;
@@ -27,10 +35,23 @@ export interface components {
             time: string;
             user: string;
         };
+        BackupStatus: {
+            age_millis?: number | null;
+            interval_millis?: number | null;
+            key_without_backup?: string | null;
+            overdue: boolean;
+            problem?: string | null;
+            unconfirmed: string[];
+        };
         BrokenLink: {
             address: string;
             from: string;
+            from_cluster?: string | null;
+            from_kind: string;
+            port: string;
             to: string;
+            to_cluster?: string | null;
+            to_kind: string;
         };
         Bucket: {
             accept_lower_tolerance: boolean | null;
@@ -117,17 +138,26 @@ export interface components {
             size: number;
         };
         Cluster: {
+            accepts_files: boolean;
+            balance: components["schemas"]["Evenness"];
             chunks: number;
+            durability: components["schemas"]["Durability"];
+            id: string;
             leader?: string | null;
+            leader_control?: string | null;
             load: components["schemas"]["Load"];
+            misplaced_chunks?: number | null;
             name: string;
             nodes: components["schemas"]["StorageNode"][];
             refuses_because: string;
             repair: components["schemas"]["Repair"];
             report_age_millis?: number | null;
+            scrub_paused: boolean;
+            site: string;
             term: number;
             under_replicated_chunks: number;
             unreadable_unknown_because: string;
+            uploads_open: number;
         };
         ClusterLink: {
             first: string;
@@ -159,6 +189,7 @@ export interface components {
         };
         Disk: {
             capacity_bytes: number;
+            copies: number;
             draining: boolean;
             failing: boolean;
             free_bytes: number;
@@ -169,6 +200,26 @@ export interface components {
             unverified_millis?: number | null;
             used_bytes: number;
             write_micros: number;
+        };
+        DiskMoves: {
+            bytes: number;
+            chunks: number;
+            from_disk: string;
+            from_node: string;
+            to_disk: string;
+            to_node: string;
+        };
+        Divergence: {
+            detail: string;
+            found_wall_millis: number;
+            group: string;
+            member?: string | null;
+        };
+        Durability: {
+            copies: number;
+            hosts: number;
+            reduced: boolean;
+            zones: number;
         };
         Emptied: {
             items: number;
@@ -203,12 +254,24 @@ export interface components {
         ErasureStatus: {
             busy: boolean;
             coded_bytes: number;
+            coded_chunks: number;
+            fragment_bytes: number;
+            frees_in_millis: number;
             held_because?: string | null;
             name: string;
             reverting_bytes: number;
+            reverting_chunks: number;
             saved_bytes: number;
             tolerance?: components["schemas"]["Tolerance"] | null;
             waiting_bytes: number;
+            waiting_chunks: number;
+        };
+        Evenness: {
+            emptiest_permille: number;
+            fullest_permille: number;
+            moves: components["schemas"]["DiskMoves"][];
+            paused: boolean;
+            uneven_bytes: number;
         };
         Explanation: {
             admin: boolean;
@@ -301,13 +364,39 @@ export interface components {
             capacity_bytes: number;
             cpu_permille: number;
             free_bytes: number;
+            in_flight_bytes: number;
             memory_permille: number;
+            requests_queued: number;
             used_bytes: number;
         };
         Lock: {
             deep: boolean;
             path: string;
             user: string;
+        };
+        LossStatus: {
+            bytes: number;
+            checking: string[];
+            versions: number;
+        };
+        Machine: {
+            address: string;
+            name: string;
+            processes: components["schemas"]["ProcessInfo"][];
+            roles: string[];
+        };
+        Member: {
+            control: string;
+            data: string;
+            host: string;
+            lag_entries?: number | null;
+            name: string;
+            node: number;
+            replication: string;
+            silent_millis?: number | null;
+            vote_policy: string;
+            voter: boolean;
+            zone: string;
         };
         MembersChange: {
             add?: string[];
@@ -321,6 +410,9 @@ export interface components {
         };
         NamesGroup: {
             leader?: string | null;
+            leader_control?: string | null;
+            members: components["schemas"]["Member"][];
+            name: string;
             term: number;
         };
         NewBucket: {
@@ -584,6 +676,7 @@ export interface components {
                 resp_tls: boolean;
                 shards: components["schemas"]["Shard"][];
                 state: components["schemas"]["StoreState"];
+                undo_window_millis: number;
                 usage_known: boolean;
             }[];
             next_page_token: string | null;
@@ -592,6 +685,7 @@ export interface components {
         Page_TrashItem: {
             items: {
                 due_in_millis: number;
+                held?: string;
                 id: number;
                 inside?: string;
                 kind: string;
@@ -623,6 +717,7 @@ export interface components {
         Page_Version: {
             items: {
                 delete_marker: boolean;
+                imported_id?: string;
                 key: string;
                 latest: boolean;
                 legal_hold: boolean;
@@ -636,6 +731,12 @@ export interface components {
             }[];
             next_page_token: string | null;
             total?: number;
+        };
+        PatchStatus: {
+            bytes: number;
+            bytes_max: number;
+            failing_files: number;
+            files: number;
         };
         Placement: components["schemas"]["Entry"] & {
             chunk_bytes: number;
@@ -651,6 +752,13 @@ export interface components {
             status: number;
             title: string;
             type: string;
+        };
+        ProcessInfo: {
+            device: number;
+            location: string;
+            name: string;
+            problem: string;
+            role: string;
         };
         PublicEntry: {
             kind: string;
@@ -672,10 +780,14 @@ export interface components {
             version: number;
         };
         Repair: {
+            at_risk_chunks: number;
             bytes_per_second: number;
+            contradictions: number;
+            copying: number;
             held_because: string;
             left_bytes: number;
             needs_nodes: boolean;
+            reclaim_held_because: string;
             unreadable_chunks: number;
         };
         Replica: {
@@ -689,18 +801,50 @@ export interface components {
         Replication: {
             bytes_behind: number;
             bytes_per_second: number;
+            bytes_per_second_max?: number | null;
+            draining: string[];
             eta_millis?: number | null;
             files_behind: number;
+            files_blocking_drain: number;
             files_lost: number;
+            files_surplus: number;
+            files_to_drain: number;
+            oldest_age_millis?: number | null;
             replicated_buckets: number;
             routes: components["schemas"]["ReplicationRoute"][];
             scanning: boolean;
         };
         ReplicationRoute: {
+            bytes: number;
             files: number;
             problem: string;
             source: string;
             target?: string | null;
+        };
+        Report: {
+            access?: components["schemas"]["AccessStatus"] | null;
+            backup?: components["schemas"]["BackupStatus"] | null;
+            broken_links: components["schemas"]["BrokenLink"][];
+            buckets_with_one_copy: number;
+            clusters: components["schemas"]["Cluster"][];
+            divergences: components["schemas"]["Divergence"][];
+            erasure: components["schemas"]["ErasureStatus"][];
+            files: number;
+            gateways: components["schemas"]["Gateway"][];
+            logical_bytes: number;
+            losses?: components["schemas"]["LossStatus"] | null;
+            machines: components["schemas"]["Machine"][];
+            names: components["schemas"]["NamesGroup"];
+            overlay: components["schemas"]["Overlay"];
+            patches?: components["schemas"]["PatchStatus"] | null;
+            replication?: components["schemas"]["Replication"] | null;
+            requests_queued: number;
+            snapshots?: components["schemas"]["SnapshotStatus"] | null;
+            space?: components["schemas"]["SpaceStatus"] | null;
+            stores: components["schemas"]["StoreSummary"][];
+            tiers: components["schemas"]["Tier"][];
+            uploads_open: number;
+            webhooks: components["schemas"]["WebhookStatus"][];
         };
         Restore: {
             id: number;
@@ -733,6 +877,9 @@ export interface components {
             leader: string | null;
             lost: boolean;
             replicas: components["schemas"]["ShardReplica"][];
+            survivor: string | null;
+            unchecked: string[];
+            usage_known: boolean;
         };
         ShardReplica: {
             error: string;
@@ -785,6 +932,12 @@ export interface components {
             undo_snapshot: string;
             waits_for: string | null;
         };
+        SnapshotStatus: {
+            count: number;
+            held_bytes: number;
+            overdue_buckets: string[];
+            restoring_buckets: string[];
+        };
         SpaceStatus: {
             capacity_bytes: number;
             file_bytes: number;
@@ -803,43 +956,22 @@ export interface components {
         Sso: {
             provider?: string | null;
         };
-        Status: {
-            broken_links: components["schemas"]["BrokenLink"][];
-            buckets_with_one_copy: number;
-            clusters: components["schemas"]["Cluster"][];
-            erasure: components["schemas"]["ErasureStatus"][];
-            files: number;
-            findings: components["schemas"]["Finding"][];
-            gateways: components["schemas"]["Gateway"][];
+        Status: (components["schemas"]["Report"] & {
             health: components["schemas"]["Health"];
-            logical_bytes: number;
             may_fail: string;
             may_fail_text: string;
-            names: components["schemas"]["NamesGroup"];
-            overlay: components["schemas"]["Overlay"];
             problems: string[];
-            replication?: components["schemas"]["Replication"] | null;
-            space?: components["schemas"]["SpaceStatus"] | null;
+        }) & {
+            findings: components["schemas"]["Finding"][];
             supernodes: components["schemas"]["StorageNode"][];
-            tiers: components["schemas"]["Tier"][];
-            uploads_open: number;
         };
-        StorageNode: {
-            control: string;
+        StorageNode: components["schemas"]["Member"] & {
             copies: number;
-            data: string;
             disks: components["schemas"]["Disk"][];
             heartbeat_age_millis?: number | null;
-            host: string;
-            lag_entries?: number | null;
             load: components["schemas"]["Load"];
-            name: string;
             needed_because: string;
-            node: number;
-            replication: string;
             state: string;
-            voter: boolean;
-            zone: string;
         };
         Store: {
             bytes: number;
@@ -853,20 +985,42 @@ export interface components {
             resp_tls: boolean;
             shards: components["schemas"]["Shard"][];
             state: components["schemas"]["StoreState"];
+            undo_window_millis: number;
             usage_known: boolean;
         };
         StoreState: "starting" | "healthy" | "degraded" | "unavailable" | "unknown" | "lost" | "unregistered";
+        StoreSummary: {
+            bytes: number;
+            cluster: string;
+            degraded_shards: number;
+            keys: number;
+            lost_shards: number;
+            name: string;
+            replicas: number;
+            shards: number;
+            state: components["schemas"]["StoreState"];
+            unavailable_shards: number;
+            usage_known: boolean;
+        };
         Tier: {
+            archived_objects: number;
+            buckets: number;
             bytes: number;
             damaged_chunks: number;
             moved_bytes: number;
+            moved_chunks: number;
             name: string;
+            objects: number;
             problems: string[];
             read_only: boolean;
             removing: boolean;
+            replica_url?: string | null;
             settled: boolean;
             url: string;
+            verification?: components["schemas"]["Verification"] | null;
             waiting_bytes: number;
+            waiting_chunks: number;
+            warnings: string[];
         };
         Tolerance: {
             hosts: number;
@@ -875,6 +1029,7 @@ export interface components {
         };
         TrashItem: {
             due_in_millis: number;
+            held?: string;
             id: number;
             inside?: string;
             kind: string;
@@ -904,8 +1059,14 @@ export interface components {
             role?: components["schemas"]["UserRole"] | null;
         };
         UserRole: "user" | "admin";
+        Verification: {
+            damaged: number;
+            missing: number;
+            objects: number;
+        };
         Version: {
             delete_marker: boolean;
+            imported_id?: string;
             key: string;
             latest: boolean;
             legal_hold: boolean;
@@ -922,6 +1083,20 @@ export interface components {
             version?: number | null;
         };
         Versioning: "off" | "on" | "suspended";
+        WebhookStatus: {
+            arn: string;
+            batch_records: number;
+            buckets: string[];
+            has_auth_token: boolean;
+            has_ca: boolean;
+            lag_millis: number;
+            missed_buckets: string[];
+            name: string;
+            paused: boolean;
+            problem?: string | null;
+            timeout_millis: number;
+            url: string;
+        };
     };
     responses: never;
     parameters: never;
@@ -930,7 +1105,9 @@ export interface components {
     pathItems: never;
 }
 export type AccessKey = components['schemas']['AccessKey'];
+export type AccessStatus = components['schemas']['AccessStatus'];
 export type AuditRecord = components['schemas']['AuditRecord'];
+export type BackupStatus = components['schemas']['BackupStatus'];
 export type BrokenLink = components['schemas']['BrokenLink'];
 export type Bucket = components['schemas']['Bucket'];
 export type BucketChange = components['schemas']['BucketChange'];
@@ -947,11 +1124,15 @@ export type CreatedShare = components['schemas']['CreatedShare'];
 export type Credentials = components['schemas']['Credentials'];
 export type Difference = components['schemas']['Difference'];
 export type Disk = components['schemas']['Disk'];
+export type DiskMoves = components['schemas']['DiskMoves'];
+export type Divergence = components['schemas']['Divergence'];
+export type Durability = components['schemas']['Durability'];
 export type Emptied = components['schemas']['Emptied'];
 export type Entry = components['schemas']['Entry'];
 export type EntryDetails = components['schemas']['EntryDetails'];
 export type EntryKind = components['schemas']['EntryKind'];
 export type ErasureStatus = components['schemas']['ErasureStatus'];
+export type Evenness = components['schemas']['Evenness'];
 export type Explanation = components['schemas']['Explanation'];
 export type Fate = components['schemas']['Fate'];
 export type Finding = components['schemas']['Finding'];
@@ -968,6 +1149,9 @@ export type LimitingDisk = components['schemas']['LimitingDisk'];
 export type LinkInfo = components['schemas']['LinkInfo'];
 export type Load = components['schemas']['Load'];
 export type Lock = components['schemas']['Lock'];
+export type LossStatus = components['schemas']['LossStatus'];
+export type Machine = components['schemas']['Machine'];
+export type Member = components['schemas']['Member'];
 export type MembersChange = components['schemas']['MembersChange'];
 export type Move = components['schemas']['Move'];
 export type NamesGroup = components['schemas']['NamesGroup'];
@@ -998,8 +1182,10 @@ export type PageStore = components['schemas']['Page_Store'];
 export type PageTrashItem = components['schemas']['Page_TrashItem'];
 export type PageUser = components['schemas']['Page_User'];
 export type PageVersion = components['schemas']['Page_Version'];
+export type PatchStatus = components['schemas']['PatchStatus'];
 export type Placement = components['schemas']['Placement'];
 export type Problem = components['schemas']['Problem'];
+export type ProcessInfo = components['schemas']['ProcessInfo'];
 export type PublicEntry = components['schemas']['PublicEntry'];
 export type ReadCache = components['schemas']['ReadCache'];
 export type Receipt = components['schemas']['Receipt'];
@@ -1007,6 +1193,7 @@ export type Repair = components['schemas']['Repair'];
 export type Replica = components['schemas']['Replica'];
 export type Replication = components['schemas']['Replication'];
 export type ReplicationRoute = components['schemas']['ReplicationRoute'];
+export type Report = components['schemas']['Report'];
 export type Restore = components['schemas']['Restore'];
 export type RestoredVersion = components['schemas']['RestoredVersion'];
 export type Retention = components['schemas']['Retention'];
@@ -1020,20 +1207,24 @@ export type Snapshot = components['schemas']['Snapshot'];
 export type SnapshotList = components['schemas']['SnapshotList'];
 export type SnapshotLock = components['schemas']['SnapshotLock'];
 export type SnapshotRestore = components['schemas']['SnapshotRestore'];
+export type SnapshotStatus = components['schemas']['SnapshotStatus'];
 export type SpaceStatus = components['schemas']['SpaceStatus'];
 export type Sso = components['schemas']['Sso'];
 export type Status = components['schemas']['Status'];
 export type StorageNode = components['schemas']['StorageNode'];
 export type Store = components['schemas']['Store'];
 export type StoreState = components['schemas']['StoreState'];
+export type StoreSummary = components['schemas']['StoreSummary'];
 export type Tier = components['schemas']['Tier'];
 export type Tolerance = components['schemas']['Tolerance'];
 export type TrashItem = components['schemas']['TrashItem'];
 export type User = components['schemas']['User'];
 export type UserChange = components['schemas']['UserChange'];
 export type UserRole = components['schemas']['UserRole'];
+export type Verification = components['schemas']['Verification'];
 export type Version = components['schemas']['Version'];
 export type VersionChoice = components['schemas']['VersionChoice'];
 export type Versioning = components['schemas']['Versioning'];
+export type WebhookStatus = components['schemas']['WebhookStatus'];
 export type $defs = Record<string, never>;
 export type operations = Record<string, never>;

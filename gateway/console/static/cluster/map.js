@@ -45,7 +45,7 @@ function group(title, detail, tiles, ...footer) {
   return h("section", "card padded stack", h("div", "row wrap", h("h2", "grow", title), detail), servers, ...footer);
 }
 
-/** @param {Status["names"]} raft */
+/** @param {Cluster | Status["names"]} raft */
 const election = ({ leader, term }) => (leader ? badge(`Term ${term}`) : badge("No known leader", "bad"));
 
 /** @param {Cluster} cluster @param {boolean} showLoad */
