@@ -707,7 +707,7 @@ pub(crate) async fn prepare(installation: &mut Installation) -> (World, Vec<Call
         epoch: Epoch::new(known.epoch),
         data: Target { node: NodeId::new(primary.node_id), address: primary.data },
         cluster: found.cluster_id,
-        member: described.leader,
+        member: described.leader.map(|leader| raft::Member { level: u32::MAX, ..leader }),
         time,
         upload: opened.upload_id,
         doomed: doomed.into_inner().upload_id,
