@@ -22,6 +22,7 @@ pub mod text;
 
 pub mod error;
 pub mod lifecycle;
+pub mod site;
 pub mod spread;
 
 pub mod checksum;

@@ -19,6 +19,7 @@ pub(crate) mod node;
 pub(crate) mod page;
 pub(crate) mod part_placement;
 pub(crate) mod permission;
+pub(crate) mod place;
 pub(crate) mod placement;
 pub(crate) mod posix;
 pub(crate) mod pressure;
