@@ -83,6 +83,9 @@ details! {
     #[schema(value_type = String)]
     cluster_ack: ClusterAck = if cluster_sync == Some(true) { ClusterAck::Sync } else { ClusterAck::Async },
         from cluster_sync;
+    /// The clusters and sites that may hold the bucket's chunks. Empty allows every cluster.
+    #[schema(required)]
+    place: Option<Vec<String>> = place.map(|place| place.names), from place;
     /// The size limit for new files. Null if unlimited.
     #[schema(required)]
     max_file_bytes: Option<u64> = max(max_file_bytes), from max_file_bytes;

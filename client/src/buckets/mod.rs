@@ -8,4 +8,4 @@ mod details;
 
 pub use calls::ConfigureMode;
 pub use details::{BucketDetails, UsageBreakdown, difference};
-pub use proto::buckets::v1::{BucketConfig, Extensions, Limit};
+pub use proto::buckets::v1::{BucketConfig, Extensions, Limit, Place};

@@ -6,7 +6,7 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use axum::http::StatusCode;
-use client::buckets::{BucketConfig, BucketDetails, ConfigureMode, Extensions, Limit};
+use client::buckets::{BucketConfig, BucketDetails, ConfigureMode, Extensions, Limit, Place};
 use client::erasure::Erasure;
 use client::replication::ClusterAck;
 use client::tier::TierMode;
@@ -70,6 +70,11 @@ request_bodies! {
     clusters: Option<u32> => clusters;
     #[schema(value_type = Option<String>, pattern = "^a?sync$")]
     cluster_ack: Option<ClusterAck> => cluster_sync: cluster_ack.map(|ack| ack == ClusterAck::Sync);
+    /// The clusters and sites that may hold the bucket's chunks. Existing files move there. An empty list or null
+    /// allows every cluster.
+    #[serde(default, deserialize_with = "nullable")]
+    #[schema(value_type = Option<Vec<String>>, example = json!([]))]
+    place: Option<Option<Vec<String>>> => place: place.map(|names| Place { names: names.unwrap_or_default() });
     /// The name of an S3 tier. Null copies the data back to the nodes.
     #[serde(default, deserialize_with = "nullable")]
     #[schema(value_type = Option<String>)]

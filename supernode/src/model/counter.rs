@@ -55,6 +55,8 @@ pub(crate) const COPY_RATE_MAX: Counter = Counter("copy_rate_max");
 pub(crate) const VERSION_SCAN: Counter = Counter("version_scan");
 /// Like [`VERSION_SCAN`], for a scan of only the backlog of cross-cluster copies.
 pub(crate) const BACKLOG_SCAN: Counter = Counter("backlog_scan");
+/// The revision of the buckets' places; 0 until a bucket gets one. A trigger of `places.sql` also raises it.
+pub(crate) const PLACE_REVISION: Counter = Counter("place_revision");
 /// The revision of the buckets' tier policies and erasure policies.
 pub(crate) const TIER_POLICY: Counter = Counter("tier_policy");
 /// The number of buckets with an erasure policy.

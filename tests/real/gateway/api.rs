@@ -144,13 +144,16 @@ fn check_that_all_interfaces_accept_the_same_settings(team: &Team) {
         "audit_reads": true, "max_file_bytes": 9, "allowed_extensions": ["pdf"], "versioning": "on",
         "keep_versions": 4, "keep_versions_for_millis": 1000, "object_lock": true,
         "trash_millis": 0, "trash_strict": true, "links": false, "link_max_age_millis": 2000, "changes": true,
+        "place": ["alpha"],
     });
     let options = "--owner alice --quota 1KiB --copies 1 --clusters 1 --cluster-ack sync --tier none --audit-reads true \
                    --max-file-size 9 --allowed-extensions pdf --versioning on --keep-versions 4 --keep-versions-for 1s \
-                   --object-lock --trash off --trash-strict on --links off --link-max-age 2s --changes on";
+                   --object-lock --trash off --trash-strict on --links off --link-max-age 2s --changes on \
+                   --place alpha";
     let keys = "owner: alice, quota: 1KiB, copies: 1, clusters: 1, cluster_ack: sync, tier: none, audit_reads: true, \
                 max_file_size: 9, allowed_extensions: [pdf], versioning: on, keep_versions: 4, keep_versions_for: 1s, \
-                object_lock: true, trash: off, trash_strict: on, links: off, link_max_age: 2s, changes: on";
+                object_lock: true, trash: off, trash_strict: on, links: off, link_max_age: 2s, changes: on, \
+                place: [alpha]";
     let mut new = settings.clone();
     new["name"] = "same-post".into();
     team.change("POST buckets", new);

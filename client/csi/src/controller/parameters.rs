@@ -9,10 +9,11 @@ use tonic::Status;
 use crate::v1::CapacityRange;
 
 /// The options of `dbfs bucket create` that a StorageClass may set.
-const SETTINGS: [&str; 16] = [
+const SETTINGS: [&str; 17] = [
     "copies",
     "clusters",
     "cluster_ack",
+    "place",
     "erasure",
     "erasure_after",
     "tier",
@@ -41,8 +42,8 @@ pub(super) fn parse(parameters: &HashMap<String, String>) -> Result<BucketConfig
             return Err(format!("{name:?} is not a StorageClass parameter; use {}", SETTINGS.join(", ")));
         };
         let mut value = value.trim().to_owned();
-        // `6M` may mean months, so it must not become 6 minutes.
-        if !value.starts_with(|first: char| first.is_ascii_digit()) {
+        // `6M` may mean months, so it must not become 6 minutes. The name of a site may have capitals.
+        if *setting != "place" && !value.starts_with(|first: char| first.is_ascii_digit()) {
             value.make_ascii_lowercase();
         }
         options.push(format!("--{}={value}", setting.replace('_', "-")));

@@ -8,7 +8,7 @@
 
 use cli::output::failure::Failure;
 use client::access::{GrantKind, Grantee, Rights};
-use client::buckets::{BucketConfig, BucketDetails, ConfigureMode, Extensions};
+use client::buckets::{BucketConfig, BucketDetails, ConfigureMode, Extensions, Place};
 use client::names::{Role, User};
 use common::units::ByteCount;
 use proto::erasure::Code;
@@ -97,6 +97,7 @@ impl<'a> Accounts<'a> {
                 self.update_bucket(name, |change| change.copies = Some(*copies))?;
             }
             self.set_trash_and_links(name)?;
+            self.set_place(name)?;
             if let Some(mark) = mark.as_ref().filter(|_| !unconfirmed.contains(name)) {
                 self.apply_change(&subject, client.objects().change(mark.change(name)))?;
             }
@@ -161,6 +162,19 @@ impl<'a> Accounts<'a> {
             ..BucketConfig::default()
         };
         if change.is_empty() { Ok(()) } else { self.update_bucket(name, |empty| *empty = change) }
+    }
+
+    /// Precedes the files, so that none is stored outside the place. A bucket of the target keeps its own place.
+    fn set_place(&self, name: &str) -> Result<(), Failure> {
+        if self.bucket(name).and_then(|found| found.place.as_ref()).is_some_and(|own| !own.is_empty()) {
+            return Ok(());
+        }
+        let query = "SELECT p.name FROM buckets b JOIN bucket_places p USING (bucket_id) WHERE b.name = ?1";
+        match self.names.all_rows::<String>(query, [name]) {
+            Some(names) if names.is_empty() => Ok(()),
+            Some(names) => self.update_bucket(name, |change| change.place = Some(Place { names })),
+            None => self.report.record_loss(&format!("bucket {name}"), damaged("its place is unreadable")),
+        }
     }
 
     /// Fails if the bucket exists in the target with a different owner. The exception is an empty target bucket that is

@@ -58,6 +58,7 @@ function cells({ name, owner, max_file_bytes, usage_hidden, ...bucket }, exposur
   exposure.then((of) => label.append(publicBadge(of(`/${name}`)) || ""));
   const code = erasureCode(bucket);
   const sizeLimit = max_file_bytes === null ? "" : ` up to ${bytes(max_file_bytes)}`;
+  const place = bucket.place?.length ? ` in ${bucket.place.join(", ")}` : "";
   const ownerQuota = bucket.quota_bytes === null ? "Unlimited" : usage(bucket.used_bytes, bucket.quota_bytes);
   return {
     Name: label,
@@ -66,7 +67,7 @@ function cells({ name, owner, max_file_bytes, usage_hidden, ...bucket }, exposur
       !usage_hidden &&
       h("div", {}, usage(bucket.bucket_used_bytes, bucket.bucket_quota_bytes), breakdown(bucket.bucket_usage)),
     "Owner’s quota": !usage_hidden && ownerQuota,
-    Redundancy: `${count(bucket.copies, "replica")}${code && `, then erasure code ${code}`}, ${count(bucket.clusters, "cluster")}`,
+    Redundancy: `${count(bucket.copies, "replica")}${code && `, then erasure code ${code}`}, ${count(bucket.clusters, "cluster")}${place}`,
     Accepts: (bucket.allowed_extensions.join(", ") || "Any file") + sizeLimit,
   };
 }
@@ -158,7 +159,7 @@ function editChangeFeed(bucket) {
   });
 }
 
-/** The fields for the replicas, the clusters and the tier. @param {Bucket} bucket */
+/** The fields for the replicas, the clusters, the place and the tier. @param {Bucket} bucket */
 function placementFields(bucket) {
   const copies = input({ type: "number", min: 1, required: true, value: bucket.copies });
   const clusters = input({ type: "number", min: 1, required: true, value: bucket.clusters });
@@ -168,6 +169,8 @@ function placementFields(bucket) {
     ["sync", "When all clusters have the file"],
   ];
   const ack = select(acks, bucket.cluster_ack);
+  const place = input({ value: bucket.place?.join(", ") ?? "", placeholder: "Any, or a list like alpha, lyon" });
+  const placeHelp = "Existing files move there. Names, small files and patches stay on the supernodes.";
   const tier = input({ value: bucket.tier?.name ?? "", placeholder: "None" });
   const moveDays = bucket.tier?.mode === "move" ? bucket.tier.after_millis / DAY_MILLIS : "";
   const days = input({ type: "number", min: 0, step: "any", placeholder: "Never", value: moveDays });
@@ -175,6 +178,7 @@ function placementFields(bucket) {
     field("Replicas of new files", copies),
     field("Clusters", clusters),
     field("Acknowledge uploads", ack),
+    field("Place", place, placeHelp),
     field("S3 tier", tier),
     field("Days until replicas are dropped", days, "Applies to files that are in the S3 tier."),
   ];
@@ -186,6 +190,7 @@ function placementFields(bucket) {
       copies: copies.valueAsNumber,
       clusters: clusters.valueAsNumber,
       cluster_ack: ack.value,
+      place: place.value.trim().toLowerCase() === "any" ? [] : parseList(place.value),
       tier: name,
       tier_mode: name === null ? undefined : moves ? "move" : "mirror",
       tier_after_millis: moves ? Math.round(days.valueAsNumber * DAY_MILLIS) : undefined,

@@ -46,7 +46,7 @@ pub(crate) async fn handle(
         };
         return call.read(check).await.map(|()| wire::ConfigureBucketReply::default());
     }
-    let sets_clusters = config.clusters.is_some() || config.cluster_sync.is_some();
+    let sets_clusters = config.clusters.is_some() || config.cluster_sync.is_some() || config.place.is_some();
     let sets_history_limits = config.keep_versions.is_some() || config.keep_versions_millis.is_some();
     let (sets_trash_period, sets_schedule) = (config.trash_millis.is_some(), config.snapshots.is_some());
     if sets_clusters && session.require_admin(context, "change buckets").await.is_ok() {

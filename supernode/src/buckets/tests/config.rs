@@ -1,6 +1,6 @@
 //! The command that changes a whole configuration, its adapters, and the queries.
 
-use proto::buckets::v1::{BucketConfig, Extensions};
+use proto::buckets::v1::{BucketConfig, Extensions, Place};
 use proto::erasure::v1::Code;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
@@ -49,6 +49,7 @@ fn everything() -> BucketConfig {
         copies: Some(3),
         clusters: Some(2),
         cluster_sync: Some(true),
+        place: Some(Place { names: vec!["alpha".into(), "beta".into()] }),
         tier: Some("cold".into()),
         tier_moves: Some(true),
         tier_after_millis: Some(60),
@@ -112,6 +113,8 @@ fn one_bad_setting_changes_nothing() {
         ),
         (BucketConfig { copies: Some(0), ..everything() }, "E_COPIES"),
         (BucketConfig { clusters: Some(3), ..everything() }, "E_CLUSTERS"),
+        (BucketConfig { place: Some(Place { names: vec!["alpha".into()] }), ..everything() }, "E_CLUSTERS"),
+        (BucketConfig { place: Some(Place { names: vec![String::new()] }), ..everything() }, "E_CLUSTER_NOT_FOUND"),
         (BucketConfig { tier: Some("warm".into()), ..everything() }, "E_TIER_NOT_FOUND"),
         (BucketConfig { tier_moves: Some(false), ..everything() }, "E_INVALID"),
         (BucketConfig { tier_after_millis: Some(u64::MAX), ..everything() }, "E_INVALID"),
@@ -148,6 +151,7 @@ fn retry_gets_the_first_reply_and_changes_nothing() {
 fn older_commands_write_the_same_rows_and_audit_records() {
     let (mut old, mut new) = (group(), group());
     let older = BucketConfig {
+        place: None,
         trash_millis: None,
         trash_strict: None,
         links: None,
@@ -218,6 +222,7 @@ fn each_setting_needs_its_own_permission() {
         only!(owner: "bob"),
         only!(audit_reads: true),
         only!(copies: 2_u32),
+        only!(place: Place::default()),
         only!(tier: "warm"),
         only!(erasure: Code::default()),
         only!(erasure_after_millis: 1_u64),

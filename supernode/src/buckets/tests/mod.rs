@@ -2,4 +2,5 @@
 
 mod buckets;
 mod config;
+pub(crate) mod places;
 pub(crate) mod restrictions;

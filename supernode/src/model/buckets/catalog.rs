@@ -13,9 +13,10 @@ use rusqlite::Connection;
 use crate::model::access::public::FULL_BLOCK;
 use crate::model::buckets::bucket::{Bucket, Details};
 use crate::model::buckets::update::{SPAN_MILLIS_MAX, invalid};
-use crate::model::buckets::{restrictions, settings, tier_table};
+use crate::model::buckets::{place_setting, restrictions, settings, tier_table};
 use crate::model::clusters::policy;
 use crate::model::error::ApplyError;
+use crate::model::levels;
 
 /// The level of the settings of release 0.4.0. The row of a later setting has the number of the level that added it.
 const FIRST: FeatureLevel = FeatureLevel::FIRST;
@@ -64,12 +65,13 @@ catalog! {
         quota_bytes: FIRST, Creator, limit("quota", quota_bytes);
         audit_reads: FIRST, Admin, format!("audit_reads={audit_reads}");
         max_file_bytes: FIRST, Admin, limit("max_file_size", max_file_bytes);
-        allowed_extensions: FIRST, Admin, extensions_text(&allowed_extensions.extensions);
+        allowed_extensions: FIRST, Admin, list_text("allowed_extensions", &allowed_extensions.extensions);
     ]
     [copies: FIRST, Admin, format!("copies={copies}");]
     [
         clusters: FIRST, Admin, format!("clusters={clusters}");
         cluster_sync: FIRST, Admin, format!("cluster_ack={}", if cluster_sync { "sync" } else { "async" });
+        place: levels::SITES, Admin, list_text("place", &place.names);
     ]
     [
         tier: FIRST, Admin, format!("tier={}", if tier.is_empty() { "none" } else { tier.as_str() });
@@ -154,6 +156,7 @@ pub(super) fn report(
         copies: Some(bucket.copies),
         clusters: Some(policy.clusters),
         cluster_sync: Some(policy.sync),
+        place: place_setting::report(tables, bucket.id)?,
         tier_moves: tier.as_ref().map(|tier| tier.moves),
         tier_after_millis: tier.as_ref().filter(|tier| tier.moves).map(|tier| tier.after_millis),
         tier: Some(tier.map(|tier| tier.tier).unwrap_or_default()),
@@ -182,8 +185,8 @@ fn limit(name: &str, limit: Limit) -> String {
     limit.max.map_or_else(|| format!("{name}=none"), |max| format!("{name}={max}"))
 }
 
-fn extensions_text(list: &[String]) -> String {
-    if list.is_empty() { "allowed_extensions=any".to_owned() } else { format!("allowed_extensions={}", list.join(",")) }
+fn list_text(name: &str, list: &[String]) -> String {
+    if list.is_empty() { format!("{name}=any") } else { format!("{name}={}", list.join(",")) }
 }
 
 fn erasure_text(code: Code) -> String {

@@ -1,6 +1,6 @@
 //! Buckets with their settings and usage, and the key-value stores and tiers that belong to them.
 //!
-//! A configuration spans six tables, because each feature level added one. `catalog.rs` declares every setting,
+//! A configuration spans several tables, because each feature level added one. `catalog.rs` declares every setting,
 //! `config.rs` reads them for a caller, `validate.rs` checks a change, and `update.rs` writes it. A new setting is
 //! stored in the protobuf columns of `settings.rs`.
 
@@ -10,6 +10,7 @@ pub(crate) mod config;
 pub(crate) mod create_delete;
 pub(crate) mod dropped_store;
 pub(crate) mod kv_store;
+mod place_setting;
 pub(crate) mod restrictions;
 pub(crate) mod settings;
 pub(crate) mod tier_ownership;

@@ -18,17 +18,18 @@ use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
 
 use crate::core::next_step::ClusterPolicy;
+use crate::core::place::Place;
 use crate::core::refusal::Refusal;
 use crate::model::access::revoke_keys::BucketKeys;
 use crate::model::access::user;
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::create_delete::{self, charge, check_bucket_count};
-use crate::model::buckets::kv_store;
 use crate::model::buckets::restrictions::{self, Restrictions};
 use crate::model::buckets::settings::{self, Configuration};
 use crate::model::buckets::tier_table::{self, Policy};
-use crate::model::clusters::{condition, policy, scan};
+use crate::model::buckets::{kv_store, place_setting};
+use crate::model::clusters::{condition, place, policy, scan};
 use crate::model::error::ApplyError;
 use crate::model::fields::check_more_entries;
 use crate::model::snapshots::snapshot::View;
@@ -53,6 +54,7 @@ pub(crate) struct Update {
     restrictions: Option<Restrictions>,
     copies: Option<u32>,
     clusters: Option<ClusterPolicy>,
+    place: Option<Place>,
     tier: Option<Option<Policy>>,
     settings: Option<Configuration>,
 }
@@ -67,6 +69,7 @@ impl Update {
             restrictions: None,
             copies: None,
             clusters: None,
+            place: None,
             tier: None,
             settings: None,
         }
@@ -156,6 +159,26 @@ impl Update {
         Ok(())
     }
 
+    /// Sets the place if `config` has one. Checks that it has enough clusters if it or their number changes.
+    pub(crate) fn set_place(&mut self, tables: &Connection, config: &BucketConfig) -> Result<(), ApplyError> {
+        let clusters = condition::all(tables)?;
+        let current = place::of(tables, self.bucket.id)?;
+        if let Some(given) = &config.place {
+            let new = Place::new(given.names.clone());
+            if !new.is_anywhere() {
+                kv_store::require_file_bucket(tables, &self.bucket)?;
+            }
+            place_setting::check_names(&new, &clusters)?;
+            self.place = (new != current).then_some(new);
+        }
+        let count_before = policy::of(tables, self.bucket.id)?.clusters;
+        let count = config.clusters.unwrap_or(count_before);
+        if self.place.is_some() || count != count_before {
+            place_setting::check_size(self.place.as_ref().unwrap_or(&current), count, &clusters)?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn set_tier(&mut self, tables: &Connection, config: &BucketConfig) -> Result<(), ApplyError> {
         kv_store::require_file_bucket(tables, &self.bucket)?;
         let current = tier_table::policy(tables, self.bucket.id)?;
@@ -234,6 +257,9 @@ impl Update {
     pub(crate) fn create(mut self, at: ApplyContext<'_>, wall_millis: u64) -> rusqlite::Result<()> {
         self.bucket.id =
             create_delete::insert(at, &self.bucket.name, self.bucket.owner, wall_millis, BucketKeys::Revoked)?;
+        if let Some(new) = self.place.take() {
+            place_setting::insert(at.tables, self.bucket.id, &new)?;
+        }
         self.write(at)
     }
 
@@ -263,6 +289,9 @@ impl Update {
                 scan::restart(tables)?;
             }
             policy::set(tables, id, new)?;
+        }
+        if let Some(new) = &self.place {
+            place_setting::replace(tables, id, new)?;
         }
         if let Some(new) = self.tier {
             tier_table::set_policy(tables, id, new.map(|policy| Policy { bucket: id, ..policy }))?;

@@ -40,6 +40,9 @@ pub(crate) fn validate(
     if config.clusters.is_some() || config.cluster_sync.is_some() {
         update.set_clusters(at.tables, config)?;
     }
+    if config.place.is_some() || config.clusters.is_some() {
+        update.set_place(at.tables, config)?;
+    }
     if config.tier.is_some() || config.tier_moves.is_some() || config.tier_after_millis.is_some() {
         update.set_tier(at.tables, config)?;
     }

@@ -85,6 +85,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
             connection.execute_batch(script!("purge_rules.sql"))?;
             connection.execute_batch(script!("restores.sql"))?;
             connection.execute_batch(script!("sites.sql"))?;
+            connection.execute_batch(script!("places.sql"))?;
             connection.execute_batch(script!("saves.sql"))
         }
         old_levels::BUCKET_CONFIG | old_levels::ERASURE => Ok(()),

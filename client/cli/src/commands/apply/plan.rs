@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::access::Grantee;
-use client::buckets::{BucketConfig, Extensions, Limit, difference};
+use client::buckets::{BucketConfig, Extensions, Limit, Place, difference};
 use client::names::Role;
 use client::versions::Versioning;
 use common::units::ByteCount;
@@ -262,6 +262,7 @@ fn initial_config(owner: Option<String>) -> BucketConfig {
         copies: Some(COPIES_DEFAULT),
         clusters: Some(1),
         cluster_sync: Some(false),
+        place: Some(Place::default()),
         tier: Some(String::new()),
         versioning: Some(Versioning::Off.to_wire()),
         keep_versions: Some(Limit::default()),

@@ -91,6 +91,9 @@ async fn configure(
     let warnings = warnings_for(client, [(name.as_str(), config.clone())].into()).await;
     if args.dry_run {
         client.buckets().check_config(name, &config, mode).await?;
+        if !console.is_json() {
+            place_notes(&config, is_new).for_each(|note| console.note(note));
+        }
         warnings.iter().for_each(|warning| console.warn(warning));
         let options: Vec<_> = settings.iter().map(|it| format!("{} {}", it.key.replace('_', "-"), it.text)).collect();
         let (verb, colon) = (if is_new { "create" } else { "change" }, if options.is_empty() { "" } else { ": " });
@@ -98,7 +101,13 @@ async fn configure(
     }
     let bucket = client.buckets().configure(name, &config, mode).await?;
     if !console.is_json() {
-        notes(&config, &bucket, is_new).for_each(|note| console.note(note));
+        place_notes(&config, is_new).chain(notes(&config, &bucket, is_new)).for_each(|note| console.note(note));
+    }
+    let has_place = bucket.place.as_ref().is_some_and(|names| !names.is_empty());
+    if let Some(tier) = bucket.tier.as_ref().filter(|_| has_place && (config.place.is_some() || config.tier.is_some()))
+    {
+        let tier = &tier.name;
+        console.warn(&format!("the place does not limit the tier {tier}; `--tier none` brings its chunks back"));
     }
     warnings.iter().for_each(|warning| console.warn(warning));
     if config.public == Some(true) && !is_new {
@@ -115,6 +124,16 @@ async fn configure(
         let copies = row::describe_copies(&bucket);
         format!("{name}  {copies} of each file that is uploaded from now on; earlier files keep theirs")
     })
+}
+
+/// Explains the limits of the place that `config` sets, if it sets one.
+fn place_notes(config: &BucketConfig, is_new: bool) -> impl Iterator<Item = &'static str> + use<> {
+    let sets_place = config.place.as_ref().is_some_and(|place| !place.names.is_empty());
+    let notes = [
+        (sets_place, "the place limits only chunks: names, small files and patches stay on the supernodes"),
+        (sets_place && !is_new, "existing files move there in the background: see `dbfs replication status`"),
+    ];
+    notes.into_iter().filter_map(|(applies, note)| applies.then_some(note))
 }
 
 /// Explains the effects of `config` that the resulting `bucket` does not show.

@@ -17,8 +17,8 @@ use serde::Deserialize;
 use serde_saphyr::{Location, Spanned};
 
 use super::setting::{
-    Extensions, Limit, Setting, Switch, TrashPeriod, deserialize_text, deserialize_versioning, parse_versioning, span,
-    trash_period,
+    Extensions, Limit, Place, Setting, Switch, TrashPeriod, deserialize_text, deserialize_versioning, parse_versioning,
+    span, trash_period,
 };
 use crate::commands::preflight::parse_name;
 use crate::commands::quota::Quota;
@@ -70,6 +70,10 @@ options! {
     /// Acknowledge an upload when all of its clusters have it (sync), or when one has it (async, the initial mode)
     #[arg(long, value_name = "MODE")]
     cluster_ack: Option<ClusterAck> => cluster_sync: cluster_ack.map(|ack| ack == ClusterAck::Sync), cluster_ack;
+    /// Keep the chunks of every file, including the existing ones, only in these clusters or sites, for example
+    /// alpha,lyon, or `any`. Names, small files and patches stay on the supernodes
+    #[arg(long, value_name = "LIST")]
+    place: Option<Place> => place: place.map(|list| buckets::Place { names: list.0 }), place;
     /// Keep every file, including the existing ones, in this S3 tier. `none` brings the data back
     #[arg(long, value_name = "TIER", value_parser = tier::parse_name)]
     tier: Option<String> => tier: tier.map(|name| tier_name(&name)), tier;
@@ -155,6 +159,7 @@ pub(crate) const EXAMPLE_KEYS: &str = "
       copies: 3
       clusters: 1                    # how many clusters store each file
       cluster_ack: async             # or sync
+      place: any                     # or clusters and sites, such as [alpha, lyon]
       tier: cold                     # or none
       tier_mode: move                # or mirror
       tier_after: 30d                # only for move
@@ -181,6 +186,8 @@ pub(super) fn setting_cells(details: &BucketDetails) -> Vec<String> {
     let mut row = Vec::new();
     let ack = human::word(&details.cluster_ack);
     row.extend((details.clusters > 1).then(|| format!("{} clusters, {ack}", details.clusters)));
+    let place = details.place.as_ref().filter(|names| !names.is_empty());
+    row.extend(place.map(|names| format!("place {}", names.join(","))));
     row.extend(details.tier.as_ref().map(|tier| match (tier.mode, tier.after_millis) {
         (TierMode::Move, 0) => format!("moves to {}", tier.name),
         (TierMode::Move, after) => format!("moves to {} after {}", tier.name, Span::millis(after)),
@@ -262,7 +269,7 @@ mod tests {
                     --tier-after 2d --audit-reads true --max-file-size 9 --allowed-extensions .PDF,txt --versioning on \
                     --keep-versions 0 --keep-versions-for 2m --object-lock --trash off --trash-strict on --links off \
                     --link-max-age 3d --public off --snapshots daily=30,hourly=24 --erasure 4+2 --erasure-after 0s \
-                    --accept-lower-tolerance on --changes on";
+                    --accept-lower-tolerance on --changes on --place lyon,alpha";
         let config = from_options(line).unwrap();
         let settings = list_settings(&config);
         let keys: Vec<_> = settings.iter().map(|it| format!("{}: '{}'", it.key, it.text)).collect();
@@ -270,6 +277,14 @@ mod tests {
         let options: Vec<_> = command().get_arguments().skip(1).map(|option| option.get_id().to_string()).collect();
         assert_eq!(options, settings.iter().map(|it| it.key).collect::<Vec<_>>());
         assert!(from_options("b").unwrap().is_empty());
+    }
+
+    #[test]
+    fn place_with_an_empty_name_or_with_any_among_others_is_refused() {
+        for value in ["", "alpha,", "alpha,any"] {
+            assert!(from_options(&format!("b --place={value}")).is_err(), "{value}");
+            assert_eq!(from_yaml(&format!("place: '{value}'")), None, "{value}");
+        }
     }
 
     #[test]
@@ -286,6 +301,8 @@ mod tests {
             ("b --trash OFF --trash-strict off --links on", "trash: off, trash_strict: false, links: on"),
             ("b --trash 7d --link-max-age unlimited", "trash: 7d, link_max_age: forever"),
             ("b --snapshots off", "snapshots: off"),
+            ("b --place any", "place: []"),
+            ("b --place lyon,alpha,lyon", "place: [alpha, lyon]"),
             ("b --erasure off", "erasure: off"),
             ("b --erasure 4+2", "erasure: 4+2"),
             ("b --tier none --allowed-extensions any", "tier: none, allowed_extensions: []"),

@@ -1,7 +1,9 @@
 //! The text forms of the values of bucket settings. The types parse an option or a YAML key, and the constructors of
 //! [`Setting`] describe a value for dry runs and for the plan of `dbfs apply`.
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Display};
+use std::marker::PhantomData;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -65,7 +67,15 @@ impl Setting {
     }
 
     pub(super) fn extensions(key: &'static str, buckets::Extensions { extensions }: buckets::Extensions) -> Self {
-        Self::new(key, if extensions.is_empty() { "any".to_owned() } else { extensions.join(",") }, extensions)
+        Self::list(key, extensions)
+    }
+
+    pub(super) fn place(key: &'static str, place: buckets::Place) -> Self {
+        Self::list(key, place.names)
+    }
+
+    fn list(key: &'static str, items: Vec<String>) -> Self {
+        Self::new(key, if items.is_empty() { "any".to_owned() } else { items.join(",") }, items)
     }
 
     pub(super) fn count(key: &'static str, limit: buckets::Limit) -> Self {
@@ -212,28 +222,53 @@ impl FromStr for Extensions {
     }
 }
 
-/// Reads `[pdf, txt]` or `pdf,txt`.
 impl<'de> Deserialize<'de> for Extensions {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct ListOrText;
+        deserializer.deserialize_any(ListOrText("a list of extensions, such as [pdf, tar.gz], or any", PhantomData))
+    }
+}
 
-        impl<'de> Visitor<'de> for ListOrText {
-            type Value = Extensions;
+/// The names of clusters and sites, sorted. An empty list allows every cluster.
+#[derive(Clone, Debug)]
+pub(super) struct Place(pub(super) Vec<String>);
 
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a list of extensions, such as [pdf, tar.gz], or any")
-            }
+impl FromStr for Place {
+    type Err = &'static str;
 
-            fn visit_str<E: de::Error>(self, text: &str) -> Result<Extensions, E> {
-                text.parse().map_err(E::custom)
-            }
-
-            fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<Extensions, A::Error> {
-                let list = Vec::<String>::deserialize(de::value::SeqAccessDeserializer::new(items))?;
-                if list.is_empty() { Ok(Extensions(list)) } else { self.visit_str(&list.join(",")) }
-            }
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if text.trim().eq_ignore_ascii_case("any") {
+            return Ok(Self(Vec::new()));
         }
+        let names: BTreeSet<&str> = text.split(',').map(str::trim).collect();
+        if names.iter().any(|name| name.is_empty() || name.eq_ignore_ascii_case("any")) {
+            return Err("expected names of clusters and sites, such as alpha,lyon, or `any` alone");
+        }
+        Ok(Self(names.into_iter().map(str::to_owned).collect()))
+    }
+}
 
-        deserializer.deserialize_any(ListOrText)
+impl<'de> Deserialize<'de> for Place {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(ListOrText("a list of clusters and sites, or any", PhantomData))
+    }
+}
+
+/// Parses `[a, b]` like `a,b`, and `[]` like `any`. Holds the description of the expected value.
+struct ListOrText<T>(&'static str, PhantomData<T>);
+
+impl<'de, T: FromStr<Err: Display>> Visitor<'de> for ListOrText<T> {
+    type Value = T;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.0)
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<T, E> {
+        text.parse().map_err(E::custom)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<T, A::Error> {
+        let list = Vec::<String>::deserialize(de::value::SeqAccessDeserializer::new(items))?;
+        if list.is_empty() { self.visit_str("any") } else { self.visit_str(&list.join(",")) }
     }
 }

@@ -19,6 +19,11 @@ pub fn extensions(draw: &Draw) -> Vec<String> {
     Vec::from_iter(draw.maybe(35, || draw.unless_fault("txt", "/").to_owned()))
 }
 
+fn place(draw: &Draw) -> wire::Place {
+    let name = draw.maybe(70, || draw.unless_fault(draw.one_of(["alpha", "alpha", "beta"]), "unknown").to_owned());
+    wire::Place { names: Vec::from_iter(name) }
+}
+
 pub fn configure(draw: &Draw) -> Body {
     let config = BucketConfig {
         owner: draw.maybe(5, || draw.unless_fault(draw.one_of(USERS), "nobody").to_owned()),
@@ -29,6 +34,7 @@ pub fn configure(draw: &Draw) -> Body {
         copies: draw.maybe(5, || draw.one_of(0..4)),
         clusters: draw.maybe(5, || draw.one_of(1..4)),
         cluster_sync: draw.maybe(5, || draw.chance(50)),
+        place: draw.maybe(8, || place(draw)),
         tier: draw.fault().then(|| "cold".to_owned()),
         versioning: draw.maybe(35, || draw.one_of(0..3)).filter(|_| draw.has_versioning),
         keep_versions: draw.maybe(5, || Limit { max: draw.maybe(70, || 1) }),
