@@ -70,6 +70,7 @@ use crate::metrics::Metrics;
 use crate::model::access::expiry::DualTime;
 use crate::model::access::key;
 use crate::model::buckets::tolerance::ToleranceSearch;
+use crate::model::clusters::allowed::AllowedClusters;
 use crate::model::clusters::cluster::Cluster;
 use crate::model::counter;
 use crate::model::search::index::SearchIndex;
@@ -212,9 +213,9 @@ impl Context {
         }
     }
 
-    /// The room for new files. Only the leader knows it.
-    pub(crate) fn room(&self, redundancy: Redundancy) -> Option<Room> {
-        let room = self.reports.room(redundancy, self.policy())?;
+    /// The room for new files in the `allowed` clusters. Only the leader knows it.
+    pub(crate) fn room(&self, allowed: &AllowedClusters, redundancy: Redundancy) -> Option<Room> {
+        let room = self.reports.room(allowed, redundancy, self.policy())?;
         Some(if self.group.check_space().is_ok() { room } else { Room { now: 0, ..room } })
     }
 

@@ -17,6 +17,8 @@ pub(crate) struct Part {
     pub(crate) earlier: Vec<ClusterId>,
     /// The client's home cluster.
     pub(crate) home: Option<ClusterId>,
+    /// The clusters in the writer's site.
+    pub(crate) near: Vec<ClusterId>,
     /// The clusters whose first report to this leader may still arrive.
     pub(crate) unreported: Vec<ClusterId>,
     /// The clusters that have only just begun to refuse files, as they do after an election.
@@ -45,7 +47,10 @@ pub(crate) fn choose(candidates: &[Candidate<ClusterId>], part: &Part, policy: P
     if !part.unreported.is_empty() {
         return Choice::Wait;
     }
-    let best = usable().max_by(|one, other| score(one, part.multipart).total_cmp(&score(other, part.multipart)));
+    let best = usable().max_by(|one, other| {
+        let by_site = part.near.contains(&one.id).cmp(&part.near.contains(&other.id));
+        by_site.then(score(one, part.multipart).total_cmp(&score(other, part.multipart)))
+    });
     best.map_or(Choice::Nowhere, |one| Choice::Cluster(one.id))
 }
 

@@ -92,6 +92,18 @@ pub(crate) fn choose<Id: Copy>(
     Ok(if second.load(bytes) < first.load(bytes) { second.id } else { first.id })
 }
 
+/// Keeps only the preferred `candidates`, if one of them can take a file of `size_hint` bytes.
+pub(crate) fn prefer<Id>(
+    candidates: &mut Vec<Candidate<Id>>,
+    size_hint: Option<u64>,
+    policy: Policy,
+    is_preferred: impl Fn(&Id) -> bool,
+) {
+    if candidates.iter().any(|one| is_preferred(&one.id) && one.can_take(size_hint, policy)) {
+        candidates.retain(|one| is_preferred(&one.id));
+    }
+}
+
 /// Why a cluster gets no new files, not even small files. Returns `None` if the cluster gets files. Every user sees the
 /// reason, so the text contains no amounts, which would reveal other users' uploads (P9).
 pub(crate) fn refusal_reason<Id>(candidate: &Candidate<Id>, policy: Policy) -> Option<String> {

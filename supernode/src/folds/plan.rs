@@ -12,6 +12,7 @@ use rusqlite::Connection;
 use super::slots::{Reason, Slot, Slots};
 use crate::core::room::Room;
 use crate::model::buckets::bucket;
+use crate::model::clusters::allowed::AllowedClusters;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::location;
 use crate::model::patches::chain::{self, PENDING_BYTES_MAX, Position};
@@ -125,14 +126,17 @@ impl Planner {
     }
 
     /// Prefers a cluster that stores the base, because only that one can keep its chunks. If all clusters are full, one
-    /// still tries for a waiting reader.
+    /// still tries for a waiting reader. Only the clusters in the bucket's place are considered.
     fn is_responsible(&self, tables: &Connection, position: Position) -> rusqlite::Result<bool> {
         let base = base::below(tables, position)?.version;
         let blob = extents::after(tables, base, 0, 1)?.first().map_or(base, |extent| extent.blob);
-        let locations = location::of(tables, blob, version::referenced(tables, blob)?.cluster)?;
+        let row = version::referenced(tables, blob)?;
+        let allowed = AllowedClusters::of(tables, row.bucket)?;
+        let locations = location::of(tables, blob, row.cluster)?;
         let holders: BTreeSet<_> = locations.iter().filter(|it| !it.damaged).map(|it| it.cluster).collect();
         let choices = [&(&holders & &self.accepting), &self.accepting, &holders];
-        Ok(choices.iter().find(|clusters| !clusters.is_empty()).is_none_or(|it| it.contains(&self.cluster)))
+        let best = choices.iter().find(|clusters| clusters.iter().any(|number| allowed.contains_number(*number)));
+        Ok(allowed.contains_number(self.cluster) && best.is_none_or(|it| it.contains(&self.cluster)))
     }
 }
 

@@ -1,11 +1,13 @@
 //! Decides which writers must purge trash for the disks.
 //!
 //! Invariant (P6): nothing is purged unless every node has reported its disks or is declared dead. Otherwise the room
-//! is only a guess.
+//! is only a guess. For a bucket with a place, only the clusters of that place count, and nothing is purged while its
+//! trash may still be in others.
 
-use common::ids::ClusterId;
+use common::ids::{BucketId, ClusterId, VersionId};
 use common::time::{ClusterTime, Instant};
 use parking_lot::Mutex;
+use raft_server::row;
 use rusqlite::Connection;
 
 use super::claims::{self, Claim, Reported};
@@ -18,8 +20,13 @@ use crate::core::quota::Usage;
 use crate::core::room::{self, Room};
 use crate::model::buckets::bucket::Bucket;
 use crate::model::buckets::usage;
-use crate::model::clusters::cluster;
+use crate::model::clusters::allowed::AllowedClusters;
+use crate::model::clusters::cluster::{self, ClusterNumber};
+use crate::model::clusters::{location, scan};
 use crate::model::trash::purger::{Purger, Scope};
+
+/// A longer backlog of copies is not examined, and may have versions of any bucket.
+const BACKLOG_ROWS_MAX: u32 = 1000;
 
 /// The leader's state at one moment.
 pub(crate) struct Debts<'a> {
@@ -47,14 +54,19 @@ impl<'a> Debts<'a> {
 
     /// Records what the clusters have reported about uploads.
     pub(crate) fn record_uploads(&self, uploads: Vec<Reported>) -> rusqlite::Result<()> {
-        let clusters = self.clusters()?;
         for Claim { bucket, scope, redundancy, report, ended } in claims::find(self.tables, uploads)? {
             if report.stored_bytes > 0 {
-                let room = self.reports.measure(&clusters, self.policy, |all| Room::of(all, redundancy, self.policy));
+                let allowed = AllowedClusters::of(self.tables, bucket.id)?;
+                let clusters = self.clusters(&allowed)?;
+                let room = self
+                    .reports
+                    .measure(&allowed, &clusters, self.policy, |all| Room::of(all, redundancy, self.policy));
                 let writers = claims::writers(&bucket, &scope);
                 let debt = self.pressure.lock().record_write(writers.clone(), report.stored_bytes, room, self.now);
-                // Reports are late, and a write must not purge what was deleted after it.
-                if let Some(ended) = ended {
+                if debt > 0 && !self.is_within_place(bucket.id, &allowed)? {
+                    self.pressure.lock().cancel_debt(&writers, debt);
+                } else if let Some(ended) = ended {
+                    // Reports are late, and a write must not purge what was deleted after it.
                     let purger =
                         Purger { tables: self.tables, now: self.cluster_time, bucket: bucket.id, scope: &scope };
                     let payable = purger.bytes_trashed_by(ended, debt)?;
@@ -77,17 +89,20 @@ impl<'a> Debts<'a> {
         size_bytes: u64,
     ) -> rusqlite::Result<Option<(Verdict, Usage)>> {
         let Self { tables, policy, .. } = *self;
+        let allowed = AllowedClusters::of(tables, bucket.id)?;
         let measure = |required| {
-            self.reports.measure(required, policy, |all| {
+            self.reports.measure(&allowed, required, policy, |all| {
                 (Room::for_one_file(all, policy), room::shortfall(all, size_bytes, policy))
             })
         };
-        let clusters = self.clusters()?;
+        let clusters = self.clusters(&allowed)?;
         let known = measure(&clusters);
         let Some((room, shortfall_bytes)) = known.or_else(|| measure(&[])) else { return Ok(None) };
         let purger = Purger { tables, now: self.cluster_time, bucket: bucket.id, scope };
         let usage = purger.narrow(usage::of_bucket(tables, bucket)?, shortfall_bytes.unwrap_or(0))?;
-        let write = Refused { size_bytes, shortfall_bytes, purgeable_bytes: known.map_or(0, |_| usage.purgeable) };
+        let may_purge = known.is_some() && self.is_within_place(bucket.id, &allowed)?;
+        let purgeable_bytes = if may_purge { usage.purgeable } else { 0 };
+        let write = Refused { size_bytes, shortfall_bytes, purgeable_bytes };
         let verdict = self.pressure.lock().record_refusal(claims::writers(bucket, scope), write, room, self.now);
         if verdict == Verdict::Full && *scope != Scope::Bucket {
             self.refused_writes.record(bucket.id, self.cluster_time);
@@ -95,7 +110,27 @@ impl<'a> Debts<'a> {
         Ok(Some((verdict, usage)))
     }
 
-    fn clusters(&self) -> rusqlite::Result<Vec<ClusterId>> {
-        Ok(cluster::all(self.tables)?.iter().filter(|cluster| !cluster.retired).map(|cluster| cluster.id).collect())
+    fn clusters(&self, allowed: &AllowedClusters) -> rusqlite::Result<Vec<ClusterId>> {
+        let active = cluster::all(self.tables)?.into_iter().filter(|cluster| !cluster.retired);
+        Ok(active.map(|cluster| cluster.id).filter(|id| allowed.contains(*id)).collect())
+    }
+
+    /// Whether no version of `bucket` has yet to move into its place. The purge of such a version frees no room there.
+    fn is_within_place(&self, bucket: BucketId, allowed: &AllowedClusters) -> rusqlite::Result<bool> {
+        if allowed.place.is_anywhere() {
+            return Ok(true);
+        }
+        let query = "SELECT version_id, bucket_id, cluster FROM backlog CROSS JOIN versions USING (version_id)
+                     WHERE version_id > 0 ORDER BY version_id LIMIT ?1";
+        let waiting: Vec<(VersionId, BucketId, ClusterNumber)> = row::all(self.tables, query, [BACKLOG_ROWS_MAX + 1])?;
+        if scan::is_running(self.tables)? || waiting.len() > BACKLOG_ROWS_MAX as usize {
+            return Ok(false);
+        }
+        for (version, _, first) in waiting.into_iter().filter(|(_, owner, _)| *owner == bucket) {
+            if !location::of(self.tables, version, first)?.iter().any(|it| allowed.contains_number(it.cluster)) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }

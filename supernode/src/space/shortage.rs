@@ -21,6 +21,7 @@ use crate::core::refusal::Refusal;
 use crate::core::room;
 use crate::model::access::{rules, user};
 use crate::model::buckets::bucket;
+use crate::model::clusters::allowed::AllowedClusters;
 use crate::model::trash::purger::Scope;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -32,10 +33,12 @@ pub(crate) async fn refuse_upload(
     context: &Arc<Context>,
     session: LoginSession,
     path: RemotePath,
+    allowed: &AllowedClusters,
     size_hint: Option<u64>,
     refusal: Refusal,
 ) -> Result<RpcError, RpcError> {
-    let reports = context.reports.all(context.policy());
+    let mut reports = context.reports.all(context.policy());
+    reports.retain(|id, _| allowed.contains(*id));
     if refusal.kind() != Kind::Full
         || reports.values().any(|report| proto::no_space::is_node_metadata(&report.status.refuses_because))
     {

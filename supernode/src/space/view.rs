@@ -15,6 +15,7 @@ use crate::core::quota::Usage;
 use crate::core::room::{self, Redundancy, Room};
 use crate::model::access::rules;
 use crate::model::buckets::{bucket, usage};
+use crate::model::clusters::allowed::AllowedClusters;
 
 /// The part of the view that comes from the tables.
 #[derive(Clone, Copy)]
@@ -42,7 +43,7 @@ impl Rows {
     }
 
     pub(crate) fn status(self, context: &Context) -> Option<SpaceStatus> {
-        let room = context.room(Redundancy::DEFAULT)?;
+        let room = context.room(&AllowedClusters::default(), Redundancy::DEFAULT)?;
         let reports = context.reports.all(context.policy());
         let clusters = Vec::from_iter(reports.values().map(|report| &*report.status));
         Some(self.build(room, &clusters, context.group.status().members.len() as u64))

@@ -16,6 +16,7 @@ use crate::model::apply_context::ApplyContext;
 use crate::model::backups::staged;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::{create_delete, kv_store, settings};
+use crate::model::clusters;
 use crate::model::names::slot::Slot;
 use crate::model::names::tree;
 
@@ -101,7 +102,7 @@ fn private_bucket(at: ApplyContext<'_>, admin: &User, wall_millis: u64) -> rusql
     Err(unreadable("no bucket name is unused"))
 }
 
-/// Whether no grant or link reaches `lost+found`, and its files can be deleted.
+/// Whether no grant or link reaches `lost+found`, its files can be deleted, and no place would move them.
 fn is_suitable(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<bool> {
     let links = "SELECT EXISTS (SELECT 1 FROM share_targets WHERE prefix = ?1)
                      OR EXISTS (SELECT 1 FROM share_targets WHERE prefix >= ?2 || '/' AND prefix < ?2 || '0')";
@@ -109,6 +110,7 @@ fn is_suitable(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<bool> {
     let top = format!("/{}/{DIRECTORY}", bucket.name);
     Ok(bucket::details(tables, bucket.id)?.is_none_or(|details| details.grants == 0)
         && !row::one::<bool>(tables, links, (root, top))?
+        && clusters::place::of(tables, bucket.id)?.is_anywhere()
         && !kv_store::is_store(tables, bucket.id)?
         && settings::of_bucket(tables, bucket.id)?.object_lock.is_none())
 }

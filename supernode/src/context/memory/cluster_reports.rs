@@ -27,9 +27,10 @@ use proto::no_space;
 use raft_server::witness::Witness;
 
 use crate::core::part_placement::{self, Choice, Part};
-use crate::core::placement::{Candidate, Policy, choose, load_bytes, refusal_reason};
+use crate::core::placement::{Candidate, Policy, choose, load_bytes, prefer, refusal_reason};
 use crate::core::refusal::Refusal;
 use crate::core::room::{self, Offer, Redundancy, Room};
+use crate::model::clusters::allowed::AllowedClusters;
 use crate::model::clusters::cluster::Cluster;
 
 #[derive(Debug)]
@@ -43,6 +44,18 @@ pub(crate) struct ClusterReports {
 const LEADER_SILENCE_MAX: Duration = Duration::from_secs(10);
 /// The number of multipart uploads whose cluster is remembered. The oldest uploads are forgotten first.
 const MULTIPARTS_MAX: usize = 10_000;
+
+/// The facts that choose a new file's cluster before the load does, in order of precedence. Only `allowed` is a limit.
+/// Each of the others applies if a cluster that it prefers can take the file.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Criteria {
+    pub(crate) allowed: AllowedClusters,
+    /// The clusters that the client cannot reach.
+    pub(crate) avoided: Vec<ClusterId>,
+    pub(crate) home: Option<ClusterId>,
+    /// The name of a site or a cluster. Empty: unknown.
+    pub(crate) writer_site: String,
+}
 
 /// An unfinished multipart upload, according to the tables.
 #[derive(Clone, Debug)]
@@ -190,23 +203,24 @@ impl ClusterReports {
     }
 
     /// Chooses a cluster for a file of `size_hint` bytes (`None`: unknown) and adds the file to the cluster's
-    /// in-flight bytes. The client's `home` cluster is chosen if it can take the file.
+    /// in-flight bytes.
     /// Errors: `Full` or `Retry`: see [`choose`].
     pub(crate) fn assign(
         &self,
         ours: Epoch,
         size_hint: Option<u64>,
-        home: Option<ClusterId>,
+        criteria: &Criteria,
         policy: Policy,
         random: &Random,
     ) -> Result<ClusterId, Refusal> {
         let now = self.clock.now();
         let mut current = self.lock_for_epoch(ours);
-        let candidates: Vec<_> =
-            current.reports.iter().map(|(id, report)| report.candidate(*id, now, policy)).collect();
-        let home = candidates.iter().find(|one| Some(one.id) == home && one.can_take(size_hint, policy));
-        let chosen = home.map_or_else(|| choose(&candidates, size_hint, policy, random), |home| Ok(home.id));
-        let chosen = chosen.map_err(|refusal| current.add_full_disk_hint(refusal))?;
+        let mut candidates = current.candidates(criteria, size_hint, now, policy);
+        prefer(&mut candidates, size_hint, policy, |id| Some(*id) == criteria.home);
+        let near = current.clusters_near(&criteria.writer_site);
+        prefer(&mut candidates, size_hint, policy, |id| near.contains(id));
+        let chosen = choose(&candidates, size_hint, policy, random);
+        let chosen = chosen.map_err(|refusal| current.explain(refusal, &criteria.allowed))?;
         current.count_assignment(chosen, size_hint);
         Ok(chosen)
     }
@@ -217,14 +231,14 @@ impl ClusterReports {
         ours: Epoch,
         multipart: &MultipartView,
         size_hint: Option<u64>,
-        home: Option<ClusterId>,
+        criteria: &Criteria,
         policy: Policy,
         random: &Random,
     ) -> Result<ClusterId, Refusal> {
         let now = self.clock.now();
         let mut current = self.lock_for_epoch(ours);
-        let candidates: Vec<_> =
-            current.reports.iter().map(|(id, report)| report.candidate(*id, now, policy)).collect();
+        let candidates = current.candidates(criteria, size_hint, now, policy);
+        let is_awaited = |id: &ClusterId| criteria.allowed.contains(*id) && !criteria.avoided.contains(id);
         let is_new_leader = now.since(current.since) <= policy.silence_max;
         let unreported = multipart.clusters.iter().filter(|id| is_new_leader && !current.reports.contains_key(*id));
         let pausing = current.reports.iter().filter(|(_, report)| {
@@ -234,17 +248,17 @@ impl ClusterReports {
             multipart: multipart.id,
             size_hint,
             earlier: multipart.stored_in.into_iter().chain(current.multiparts.get(&multipart.id).copied()).collect(),
-            home,
-            unreported: unreported.copied().collect(),
-            pausing: pausing.map(|(id, _)| *id).collect(),
+            home: criteria.home,
+            near: current.clusters_near(&criteria.writer_site),
+            unreported: unreported.copied().filter(is_awaited).collect(),
+            pausing: pausing.map(|(id, _)| *id).filter(is_awaited).collect(),
         };
         let chosen = match part_placement::choose(&candidates, &part, policy) {
             Choice::Cluster(id) => id,
-            Choice::Wait => return Err(Refusal::no_available_cluster()),
+            Choice::Wait => return Err(current.explain(Refusal::no_available_cluster(), &criteria.allowed)),
             // The ordinary placement gives the reason.
-            Choice::Nowhere => {
-                choose(&candidates, size_hint, policy, random).map_err(|refusal| current.add_full_disk_hint(refusal))?
-            }
+            Choice::Nowhere => choose(&candidates, size_hint, policy, random)
+                .map_err(|refusal| current.explain(refusal, &criteria.allowed))?,
         };
         current.count_assignment(chosen, size_hint);
         current.multiparts.insert(multipart.id, chosen);
@@ -261,9 +275,9 @@ impl ClusterReports {
         candidate.is_some_and(|candidate| refusal_reason(&candidate, policy).is_none())
     }
 
-    /// The room in all clusters. `None` until one of them has reported its disks.
-    pub(crate) fn room(&self, redundancy: Redundancy, policy: Policy) -> Option<Room> {
-        self.measure(&[], policy, |offers| Room::of(offers, redundancy, policy))
+    /// The room in the `allowed` clusters. `None` until one of them has reported its disks.
+    pub(crate) fn room(&self, allowed: &AllowedClusters, redundancy: Redundancy, policy: Policy) -> Option<Room> {
+        self.measure(allowed, &[], policy, |offers| Room::of(offers, redundancy, policy))
     }
 
     /// Like [`Self::room`], within the cluster `id`.
@@ -272,13 +286,14 @@ impl ClusterReports {
             let own = offers.iter().filter(|offer| offer.status.cluster_id.as_ref() == id.bytes());
             Room::of(&Vec::from_iter(own.copied()), Redundancy::DEFAULT, policy)
         };
-        self.measure(&[], policy, measure).filter(|room| room.capacity > 0)
+        self.measure(&AllowedClusters::default(), &[], policy, measure).filter(|room| room.capacity > 0)
     }
 
-    /// Applies `measure` to the reports that show disks. Returns `None` if there are none, or unless every node of the
-    /// clusters `required` has reported or is declared dead.
+    /// Applies `measure` to the reports of the `allowed` clusters that show disks. Returns `None` if there are none,
+    /// or unless every node of the clusters `required` has reported or is declared dead.
     pub(crate) fn measure<T>(
         &self,
+        allowed: &AllowedClusters,
         required: &[ClusterId],
         policy: Policy,
         measure: impl FnOnce(&[Offer<'_>]) -> T,
@@ -290,7 +305,7 @@ impl ClusterReports {
             return None;
         }
         let with_disks =
-            received.reports.values().filter(|it| it.status.load.is_some_and(|load| load.capacity_bytes > 0));
+            received.within(allowed).filter(|it| it.status.load.is_some_and(|load| load.capacity_bytes > 0));
         let offers = Vec::from_iter(with_disks.map(|report| {
             let reason = report.status.refuses_because.as_str();
             let is_pausing = report.refuses_briefly(now, policy) && !no_space::is_reason(reason);
@@ -347,6 +362,35 @@ impl ClusterReports {
 }
 
 impl EpochReports {
+    fn within(&self, allowed: &AllowedClusters) -> impl Iterator<Item = &Report> {
+        self.reports.values().filter(|report| allowed.contains(report.registered.id))
+    }
+
+    /// The allowed clusters, without the avoided ones if another can take the file.
+    fn candidates(
+        &self,
+        criteria: &Criteria,
+        size_hint: Option<u64>,
+        now: Instant,
+        policy: Policy,
+    ) -> Vec<Candidate<ClusterId>> {
+        let reports = self.within(&criteria.allowed);
+        let mut candidates = Vec::from_iter(reports.map(|report| report.candidate(report.registered.id, now, policy)));
+        prefer(&mut candidates, size_hint, policy, |id| !criteria.avoided.contains(id));
+        candidates
+    }
+
+    /// The clusters in the site `name`, or else in the site of the cluster `name`. The clusters without a site count
+    /// as one site here.
+    fn clusters_near(&self, name: &str) -> Vec<ClusterId> {
+        if name.is_empty() {
+            return Vec::new();
+        }
+        let clusters = || self.reports.values().map(|report| &report.registered);
+        let own = clusters().find(|it| it.site == name).or_else(|| clusters().find(|it| it.name == name));
+        clusters().filter(|it| own.is_some_and(|own| own.site == it.site)).map(|it| it.id).collect()
+    }
+
     fn count_assignment(&mut self, id: ClusterId, size_hint: Option<u64>) {
         if let Some(Report { assigned_since, .. }) = self.reports.get_mut(&id) {
             assigned_since.load = assigned_since.load.saturating_add(load_bytes(size_hint));
@@ -354,10 +398,17 @@ impl EpochReports {
         }
     }
 
-    /// If a metadata disk is full, names that disk in the hint of an out-of-space refusal. Adding chunk disks would not
-    /// help in that case.
-    fn add_full_disk_hint(&self, refusal: Refusal) -> Refusal {
-        let mut reasons = self.reports.values().map(|report| report.status.refuses_because.as_str());
+    /// Names the bucket's place in `refusal`, if it has one. If a metadata disk is full, names that disk in the hint of
+    /// an out-of-space refusal. Adding chunk disks would not help in that case.
+    fn explain(&self, mut refusal: Refusal, allowed: &AllowedClusters) -> Refusal {
+        if !allowed.place.is_anywhere() {
+            let names = allowed.place.names().join(",");
+            let message = format!("the bucket's place is {names}, where {}", refusal.message());
+            let remedy = "an administrator can change the place with `dbfs bucket set NAME --place LIST`";
+            let hint = format!("{}; {remedy}", refusal.hint_text());
+            refusal = Refusal::new(refusal.kind(), refusal.error_code(), message).hint(hint);
+        }
+        let mut reasons = self.within(allowed).map(|report| report.status.refuses_because.as_str());
         match reasons.find(|reason| no_space::is_node_metadata(reason)) {
             Some(reason) if refusal.kind() == Kind::Full => refusal.hint(format!("{reason}: free some space there")),
             _ => refusal,

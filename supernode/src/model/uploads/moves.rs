@@ -10,7 +10,7 @@ use rusqlite::Connection;
 
 use crate::model::counter;
 
-/// A move that is not published yet. Its upload is open, or has failed.
+/// A move that is not published yet. Its upload is open, has failed, or has no session.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct UnfinishedMove {
     pub(crate) version: VersionId,

@@ -83,7 +83,7 @@ pub(crate) async fn space(call: Call, request: wire::GetSpaceRequest) -> Result<
     let Some(redundancy) = allowance.redundancy else { return Ok(allowance.space) };
     // Only the leader has the reports of the clusters.
     context.require_leader()?;
-    Ok(match context.room(redundancy) {
+    Ok(match context.room(&allowance.clusters, redundancy) {
         Some(room) => allowance.within(room),
         None => allowance.space,
     })

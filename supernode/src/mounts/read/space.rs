@@ -16,6 +16,7 @@ use crate::model::access::{rules, user};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::{settings, usage};
+use crate::model::clusters::allowed::AllowedClusters;
 use crate::model::clusters::policy;
 use crate::model::error::ApplyError;
 use crate::model::mounts::place::Directory;
@@ -31,6 +32,8 @@ pub(crate) struct Allowance {
     has_quota: bool,
     /// The copies of a new file. `None` if the caller may not write.
     pub(crate) redundancy: Option<Redundancy>,
+    /// The clusters whose room counts.
+    pub(crate) clusters: AllowedClusters,
     is_exact: bool,
 }
 
@@ -95,7 +98,14 @@ pub(crate) fn of_directory(
         None => Redundancy::DEFAULT,
     };
     let redundancy = rights.contains(Rights::WRITE).then_some(redundancy);
-    Ok(Allowance { space, has_quota: quota.is_limited(), redundancy, is_exact: caller.admin && caller.key.is_none() })
+    let clusters = AllowedClusters::at_path(tables, &path)?;
+    Ok(Allowance {
+        space,
+        has_quota: quota.is_limited(),
+        redundancy,
+        clusters,
+        is_exact: caller.admin && caller.key.is_none(),
+    })
 }
 
 /// The room that the quotas leave at `path`. `None` without a quota, or if the caller may not write there.

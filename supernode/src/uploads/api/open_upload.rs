@@ -26,7 +26,7 @@ use proto::rights::Rights;
 use proto::ticket::{self, Purpose};
 use rusqlite::Connection;
 
-use super::placement::Placement;
+use super::placement::{Placement, parse_criteria};
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::context::memory::open_sessions::OpenSession;
@@ -39,8 +39,9 @@ use crate::core::refusal::Refusal;
 use crate::core::{attributes, fingerprint, update};
 use crate::model::access::rules;
 use crate::model::apply_context::ApplyContext;
-use crate::model::error::ApplyError;
-use crate::model::fields::parse_key;
+use crate::model::clusters::allowed::AllowedClusters;
+use crate::model::error::{ApplyError, split_refusal};
+use crate::model::fields::{parse_key, parse_path};
 use crate::model::uploads::session::{self, UploadTerms};
 use crate::space::shortage;
 use crate::uploads::api::status;
@@ -66,10 +67,10 @@ pub(crate) async fn open(
     let key = parse_idempotency_key(session, &request)?;
     let (repeatable, chunk_bytes) = (request.repeatable, chunk_bytes(context, request.chunk_bytes_max)?);
     let is_sparse = request.is_sparse;
-    let home = ClusterId::try_from(request.home_cluster_id.as_ref()).ok();
+    let criteria = parse_criteria(&request)?;
     let mut command =
         log::OpenUpload { source: Some(call.trail.source()), ..build_open_command(context, session, &path, request)? };
-    let placement = Placement::read(context, &command, home, is_sparse).await?;
+    let placement = Placement::read(context, &command, criteria, is_sparse).await?;
     if repeatable && context.sessions.by_key(epoch, user, key).is_some() {
         // Renewing an in-memory session proposes no command, so check the right to write here.
         call.read(move |tables| rules::authorize(tables, session.caller(tables)?, &path, Rights::WRITE)).await?;
@@ -145,16 +146,11 @@ async fn open_in_memory(
     let Some(of_user) = context.sessions.user_count_if_room(epoch, user, key) else {
         return Ok(None);
     };
-    let chosen = placement.assign(context, epoch);
-    let (Ok(chosen), Ok(())) = (chosen, context.group.check_space()) else {
+    if context.group.check_space().is_err() {
         return Ok(None);
-    };
-    let cluster = context.registered_cluster(epoch, chosen).await?;
-    let upload = log::OpenUpload {
-        cluster_id: chosen.bytes().to_vec().into(),
-        open_per_user_max: command.open_per_user_max.saturating_sub(of_user),
-        ..command.clone()
-    };
+    }
+    let upload =
+        log::OpenUpload { open_per_user_max: command.open_per_user_max.saturating_sub(of_user), ..command.clone() };
     let (now, entries_max) = (context.now(), context.entries_per_user_max);
     let foreseen = context
         .read_lagging(move |tables| {
@@ -162,13 +158,21 @@ async fn open_in_memory(
                 // The tables may be stale, so the refusal may be wrong. Propose a command, and let the state machine
                 // decide.
                 Err(ApplyError::Refused(_)) => Ok(None),
-                foreseen => Ok(foreseen?.map(|terms| (upload, terms))),
+                foreseen => {
+                    let allowed = AllowedClusters::at_path(tables, &parse_path(&upload.path)?)?;
+                    Ok(foreseen?.map(|terms| (upload, terms, allowed)))
+                }
             }
         })
         .await?;
-    let Some((upload, terms)) = foreseen else {
+    let Some((mut upload, terms, allowed)) = foreseen else {
         return Ok(None);
     };
+    let Ok(chosen) = placement.assign(context, epoch, allowed) else {
+        return Ok(None);
+    };
+    let cluster = context.registered_cluster(epoch, chosen).await?;
+    upload.cluster_id = chosen.bytes().to_vec().into();
     let opening = OpenSession {
         user,
         key,
@@ -179,7 +183,7 @@ async fn open_in_memory(
 }
 
 /// Chooses the cluster for a new session. If no cluster can be chosen, returns `None` when the upload already has a
-/// session, and an error otherwise.
+/// session or the command will deny it, and an error otherwise. That error may name the bucket's place (P9).
 async fn choose_cluster(
     context: &Arc<Context>,
     epoch: Epoch,
@@ -187,17 +191,23 @@ async fn choose_cluster(
     upload: &log::OpenUpload,
     placement: &Placement,
 ) -> Result<Option<ClusterId>, RpcError> {
-    match placement.assign(context, epoch) {
-        Ok(cluster) => Ok(Some(cluster)),
-        Err(refusal) => {
-            let key = parse_key(&upload.idempotency_key)?;
-            if context.read_local(move |tables| Ok(session::by_key(tables, login.user_id(), key)?.is_some())).await? {
-                return Ok(None);
-            }
-            let path = convert::parse_path(&upload.path)?;
-            Err(shortage::refuse_upload(context, login, path, placement.stored_bytes(), refusal).await?)
-        }
+    let path = convert::parse_path(&upload.path)?;
+    let target = path.clone();
+    let allowed = context.read_local(move |tables| Ok(AllowedClusters::at_path(tables, &target)?)).await?;
+    let refusal = match placement.assign(context, epoch, allowed.clone()) {
+        Ok(cluster) => return Ok(Some(cluster)),
+        Err(refusal) => refusal,
+    };
+    let key = parse_key(&upload.idempotency_key)?;
+    let target = path.clone();
+    let needs_no_cluster = move |tables: &Connection| {
+        Ok(session::by_key(tables, login.user_id(), key)?.is_some()
+            || split_refusal(rules::authorize(tables, login.caller(tables)?, &target, Rights::WRITE))?.is_err())
+    };
+    if context.read_local(needs_no_cluster).await? {
+        return Ok(None);
     }
+    Err(shortage::refuse_upload(context, login, path, &allowed, placement.stored_bytes(), refusal).await?)
 }
 
 /// The configured chunk size, or the client's maximum if that is lower.

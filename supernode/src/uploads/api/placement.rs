@@ -1,21 +1,26 @@
 //! Collects the facts from which the leader chooses the cluster of a new upload.
 
 use common::ids::{ClusterId, Epoch};
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
+use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
 use rusqlite::Connection;
 
-use crate::context::Context;
-use crate::context::memory::cluster_reports::MultipartView;
+use crate::context::memory::cluster_reports::{Criteria, MultipartView};
+use crate::context::{Context, convert};
 use crate::core::refusal::Refusal;
+use crate::model::clusters::allowed::AllowedClusters;
 use crate::model::clusters::cluster;
 use crate::model::versions::{extents, multipart, version};
+
+const AVOIDED_CLUSTERS_MAX: usize = 64;
 
 pub(super) struct Placement {
     size_hint: Option<u64>,
     /// The upload may store much less than its size, because it has holes, or keeps chunks of another version.
     may_be_smaller: bool,
-    home: Option<ClusterId>,
+    /// The client's preferences. [`Placement::assign`] adds the bucket's place.
+    criteria: Criteria,
     /// Set if the upload is a part.
     multipart: Option<MultipartView>,
 }
@@ -24,7 +29,7 @@ impl Placement {
     pub(super) async fn read(
         context: &Context,
         upload: &log::OpenUpload,
-        home: Option<ClusterId>,
+        criteria: Criteria,
         is_sparse: bool,
     ) -> Result<Self, RpcError> {
         let multipart = match upload.write.as_ref().and_then(|write| write.multipart_id) {
@@ -32,7 +37,7 @@ impl Placement {
             None => None,
         };
         let may_be_smaller = is_sparse || upload.write.as_ref().is_some_and(|it| it.is_update() || it.mount.is_some());
-        Ok(Self { size_hint: upload.size_hint, may_be_smaller, home, multipart })
+        Ok(Self { size_hint: upload.size_hint, may_be_smaller, criteria, multipart })
     }
 
     /// The bytes that the upload will store, if they are known.
@@ -42,14 +47,34 @@ impl Placement {
 
     /// Chooses the cluster, and counts the upload in its load. An upload that may be smaller than its size prefers a
     /// cluster with room for all of it, and is otherwise placed like a stream.
-    pub(super) fn assign(&self, context: &Context, epoch: Epoch) -> Result<ClusterId, Refusal> {
+    pub(super) fn assign(
+        &self,
+        context: &Context,
+        epoch: Epoch,
+        allowed: AllowedClusters,
+    ) -> Result<ClusterId, Refusal> {
+        let criteria = Criteria { allowed, ..self.criteria.clone() };
         let (reports, policy, random) = (&context.reports, context.policy(), &context.random);
         let assign = |size_hint| match &self.multipart {
-            Some(multipart) => reports.assign_part(epoch, multipart, size_hint, self.home, policy, random),
-            None => reports.assign(epoch, size_hint, self.home, policy, random),
+            Some(multipart) => reports.assign_part(epoch, multipart, size_hint, &criteria, policy, random),
+            None => reports.assign(epoch, size_hint, &criteria, policy, random),
         };
         assign(self.size_hint).or_else(|refusal| if self.may_be_smaller { assign(None) } else { Err(refusal) })
     }
+}
+
+pub(super) fn parse_criteria(request: &wire::OpenUploadRequest) -> Result<Criteria, RpcError> {
+    if request.avoided_cluster_ids.len() > AVOIDED_CLUSTERS_MAX {
+        let message = format!("an upload can avoid at most {AVOIDED_CLUSTERS_MAX} clusters");
+        return Err(Refusal::invalid(ErrorCode::TooMany, message).into());
+    }
+    let avoided = request.avoided_cluster_ids.iter().map(|id| convert::parse_cluster_id(id));
+    Ok(Criteria {
+        allowed: AllowedClusters::default(),
+        avoided: avoided.collect::<Result<_, _>>()?,
+        home: ClusterId::try_from(request.home_cluster_id.as_ref()).ok(),
+        writer_site: request.writer_site.clone(),
+    })
 }
 
 fn read_multipart(tables: &Connection, id: u64) -> rusqlite::Result<Option<MultipartView>> {

@@ -5,7 +5,8 @@
 //! publication differs (`finish_move.rs`). The names group keeps the content until the move is published.
 //!
 //! A move that is unfinished after 10 s is aborted and retried. Clusters with reduced durability receive no files.
-//! Empty files stay inline, and files never move back.
+//! Empty files stay inline, and files never move back. If a file's turn comes at a cluster outside its bucket's place,
+//! its move gets no session, so that the next cluster in the place retries it.
 //!
 //! The cluster fetches the content. To push it, the supernodes would need a data-plane client.
 
@@ -22,7 +23,7 @@ use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::Cluster;
-use crate::model::clusters::policy;
+use crate::model::clusters::{place, policy};
 use crate::model::command::{ApplyResult, Declaration, Effects, LogCommand};
 use crate::model::counter;
 use crate::model::fields::cluster;
@@ -60,6 +61,9 @@ impl LogCommand for log::BeginMoves {
             if excess == 0 || begun.len() == MOVES_PER_COMMAND_MAX {
                 return Ok(Reply::Moves(log::Moves { moves: begun }));
             }
+            if !is_in_place(at, &cluster, earlier.version)? {
+                continue;
+            }
             // Skip a file if the cluster policy of its bucket cannot be met. The move would be refused again, and must
             // not block the files of other buckets.
             if let Some(file) = version::by_id(at.tables, earlier.version)?
@@ -80,12 +84,22 @@ impl LogCommand for log::BeginMoves {
             reached = version;
             if size_bytes > 0 {
                 (excess, room) = (excess.saturating_sub(size_bytes), room - 1);
-                begun.push(begin(at, &cluster, version)?);
+                if is_in_place(at, &cluster, version)? {
+                    begun.push(begin(at, &cluster, version)?);
+                } else {
+                    moves::begin(at.tables, version, counter::next_upload_id(at.tables)?)?;
+                }
             }
         }
         counter::MOVED_UP_TO.raise(at.tables, reached.get())?;
         Ok(Reply::Moves(log::Moves { moves: begun }))
     }
+}
+
+/// Whether the bucket of the version `id` allows `cluster`.
+fn is_in_place(at: ApplyContext<'_>, cluster: &Cluster, id: VersionId) -> rusqlite::Result<bool> {
+    let Some(file) = version::by_id(at.tables, id)? else { return Ok(true) };
+    Ok(place::of(at.tables, file.bucket)?.allows(&cluster.name, &cluster.site))
 }
 
 /// Aborts the upload of a move if it has been open for `lease`. Returns true if the upload was aborted or had already

@@ -1,11 +1,14 @@
 //! Tests how the leader keeps the clusters' reports and assigns uploads.
 
+use std::collections::BTreeSet;
+
 use common::ids::ClusterGeneration;
 use common::time::ManualTime;
 use proto::names::v1::Load;
 use raft_server::row::Encoded;
 
 use super::*;
+use crate::core::place::Place;
 use crate::model::clusters::cluster::ClusterNumber;
 
 const POLICY: Policy = Policy { silence_max: Duration::from_secs(5), high_water_permille: 900 };
@@ -75,7 +78,7 @@ fn files_spread_between_two_heartbeats() {
     let random = Random::seeded(4);
     let mut counts = BTreeMap::new();
     for _ in 0..10 {
-        let chosen = reports.assign(OURS, Some(200 << 20), None, POLICY, &random).unwrap();
+        let chosen = reports.assign(OURS, Some(200 << 20), &Criteria::default(), POLICY, &random).unwrap();
         *counts.entry(chosen).or_insert(0) += 1;
     }
     assert_eq!(counts.into_values().collect::<Vec<_>>(), [5, 5]);
@@ -93,10 +96,10 @@ fn small_files_and_unknown_sizes_do_not_exhaust_estimated_space() {
     reports.record_report(OURS, Epoch::new(1), FeatureLevel::FIRST, small, row(1)).unwrap();
     for size in [Some(0), None, Some(1000)] {
         for _ in 0..1000 {
-            reports.assign(OURS, size, None, POLICY, &random).unwrap();
+            reports.assign(OURS, size, &Criteria::default(), POLICY, &random).unwrap();
         }
     }
-    let refusal = reports.assign(OURS, Some(100 << 20), None, POLICY, &random).unwrap_err();
+    let refusal = reports.assign(OURS, Some(100 << 20), &Criteria::default(), POLICY, &random).unwrap_err();
     assert_eq!(refusal.code(), "E_NO_SPACE");
 }
 
@@ -115,7 +118,7 @@ fn refusing_cluster_shows_its_reason_until_heartbeats_stop() {
 fn a_cluster_with_full_disks_is_full_and_not_unavailable() {
     let time = ManualTime::default();
     let reports = ClusterReports::new(time.clock());
-    let assign = || reports.assign(OURS, Some(1), None, POLICY, &Random::seeded(1)).unwrap_err();
+    let assign = || reports.assign(OURS, Some(1), &Criteria::default(), POLICY, &Random::seeded(1)).unwrap_err();
     for refuses_because in [no_space::CHUNK_DISKS.to_owned(), no_space::node_metadata("alpha-2")] {
         let full = ClusterStatus { accepts_files: false, refuses_because, ..status(1) };
         reports.record_report(OURS, Epoch::new(1), FeatureLevel::FIRST, full, row(1)).unwrap();
@@ -134,10 +137,10 @@ fn reports_expire_after_silence_or_an_epoch_change() {
     assert!(reports.all(POLICY)[&id(1)].refuses_because.is_none());
     time.advance(Duration::from_secs(6));
     assert!(reports.all(POLICY)[&id(1)].refuses_because.as_ref().unwrap().contains("no heartbeat"));
-    assert!(reports.assign(OURS, Some(1), None, POLICY, &random).is_err());
+    assert!(reports.assign(OURS, Some(1), &Criteria::default(), POLICY, &random).is_err());
     report(&reports, 1, true);
-    assert!(reports.assign(OURS, Some(1), None, POLICY, &random).is_ok());
-    assert!(reports.assign(Epoch::new(9), Some(1), None, POLICY, &random).is_err());
+    assert!(reports.assign(OURS, Some(1), &Criteria::default(), POLICY, &random).is_ok());
+    assert!(reports.assign(Epoch::new(9), Some(1), &Criteria::default(), POLICY, &random).is_err());
     assert!(reports.all(POLICY).is_empty());
 }
 
@@ -160,7 +163,8 @@ fn place(reports: &ClusterReports, multipart: u64, stored_in: Option<u8>, home: 
         stored_in: stored_in.map(id),
         clusters: [1, 2, 3].map(id).into(),
     };
-    let chosen = reports.assign_part(OURS, &view, Some(8 << 20), home.map(id), POLICY, &Random::system());
+    let criteria = Criteria { home: home.map(id), ..Criteria::default() };
+    let chosen = reports.assign_part(OURS, &view, Some(8 << 20), &criteria, POLICY, &Random::system());
     chosen.inspect_err(|refusal| assert_eq!(refusal.kind(), Kind::Retry)).ok().map(|id| id.bytes()[0])
 }
 
@@ -196,4 +200,88 @@ fn part_waits_for_an_election_and_then_falls_back_to_one_cluster() {
     let fallback = place(&reports, 8, Some(3), None);
     assert!(matches!(fallback, Some(1 | 2)));
     assert_eq!([1, 2].map(|home| place(&reports, 8, Some(3), Some(home))), [fallback; 2]);
+}
+
+/// The clusters `c1` and `c2` are in the site `lyon`, and `c3` is in `oslo`. `c4` and `c5` have no site.
+fn leader_of_sites(refusing: &[u8]) -> ClusterReports {
+    let reports = ClusterReports::new(ManualTime::default().clock());
+    for (number, site) in (1..).zip(["lyon", "lyon", "oslo", "", ""]) {
+        let status = ClusterStatus { accepts_files: !refusing.contains(&number), ..status(1) };
+        let row = Cluster { name: format!("c{number}"), site: site.to_owned(), ..row(number) };
+        reports.record_report(OURS, Epoch::new(1), FeatureLevel::FIRST, status, row).unwrap();
+    }
+    reports
+}
+
+fn only_lyon() -> AllowedClusters {
+    AllowedClusters { place: Place::new(vec!["lyon".into()]), ids: vec![id(1), id(2)], ..AllowedClusters::default() }
+}
+
+#[derive(Debug, Default)]
+struct Case {
+    is_limited_to_lyon: bool,
+    avoided: &'static [u8],
+    home: Option<u8>,
+    writer_site: &'static str,
+    refusing: &'static [u8],
+    chosen: &'static [u8],
+}
+
+#[test]
+fn place_precedes_avoidance_then_home_then_site() {
+    let placed = || Case { is_limited_to_lyon: true, ..Case::default() };
+    for case in [
+        Case { chosen: &[1, 2, 3, 4, 5], ..Case::default() },
+        Case { writer_site: "unknown", chosen: &[1, 2, 3, 4, 5], ..Case::default() },
+        Case { writer_site: "lyon", chosen: &[1, 2], ..Case::default() },
+        Case { writer_site: "c1", chosen: &[1, 2], ..Case::default() },
+        Case { writer_site: "c4", chosen: &[4, 5], ..Case::default() },
+        Case { writer_site: "oslo", refusing: &[3], chosen: &[1, 2, 4, 5], ..Case::default() },
+        Case { writer_site: "lyon", home: Some(3), chosen: &[3], ..Case::default() },
+        Case { writer_site: "lyon", home: Some(1), avoided: &[1], chosen: &[2], ..Case::default() },
+        Case { writer_site: "lyon", avoided: &[1, 2], chosen: &[3, 4, 5], ..Case::default() },
+        Case { writer_site: "oslo", home: Some(3), chosen: &[1, 2], ..placed() },
+        Case { avoided: &[1, 2], chosen: &[1, 2], ..placed() },
+        Case { avoided: &[1], refusing: &[2], chosen: &[1], ..placed() },
+    ] {
+        let reports = leader_of_sites(case.refusing);
+        let criteria = Criteria {
+            allowed: if case.is_limited_to_lyon { only_lyon() } else { AllowedClusters::default() },
+            avoided: case.avoided.iter().copied().map(id).collect(),
+            home: case.home.map(id),
+            writer_site: case.writer_site.to_owned(),
+        };
+        let random = Random::seeded(4);
+        let file = |_| reports.assign(OURS, Some(1), &criteria, POLICY, &random).unwrap();
+        let part = |multipart| {
+            let view = MultipartView { id: VersionId::new(multipart), stored_in: None, clusters: Vec::new() };
+            reports.assign_part(OURS, &view, Some(1), &criteria, POLICY, &random).unwrap()
+        };
+        let expected = BTreeSet::from_iter(case.chosen.iter().copied().map(id));
+        assert_eq!(BTreeSet::from_iter((0..100).map(file)), expected, "{case:?}");
+        assert_eq!(BTreeSet::from_iter((0..100).map(part)), expected, "parts of {case:?}");
+    }
+}
+
+#[test]
+fn part_neither_follows_nor_awaits_a_cluster_that_is_outside_the_place_or_avoided() {
+    let view = MultipartView { id: VersionId::new(7), stored_in: Some(id(3)), clusters: Vec::new() };
+    let placed = Criteria { allowed: only_lyon(), ..Criteria::default() };
+    let avoiding = Criteria { avoided: vec![id(3)], ..Criteria::default() };
+    for criteria in [placed, avoiding] {
+        for reports in [leader_of_sites(&[]), leader_of_sites(&[3])] {
+            assert_ne!(reports.assign_part(OURS, &view, None, &criteria, POLICY, &Random::seeded(4)).unwrap(), id(3));
+        }
+    }
+}
+
+#[test]
+fn refusal_and_room_are_those_of_the_place() {
+    let reports = leader_of_sites(&[]);
+    let room = |allowed: AllowedClusters| reports.room(&allowed, Redundancy::DEFAULT, POLICY).unwrap().now;
+    assert_eq!(room(only_lyon()) / 2, room(AllowedClusters::default()) / 5);
+    let criteria = Criteria { allowed: only_lyon(), ..Criteria::default() };
+    let refusal = leader_of_sites(&[1, 2]).assign(OURS, Some(1), &criteria, POLICY, &Random::seeded(4)).unwrap_err();
+    assert_eq!(refusal.kind(), Kind::Retry);
+    assert_eq!(refusal.message(), "the bucket's place is lyon, where no cluster accepts new files at the moment");
 }

@@ -8,6 +8,7 @@ use proto::objects::v1::change::Action;
 use proto::rights::Rights;
 
 use super::{CLUSTER, LOG, Site, range};
+use crate::buckets::tests::places::place;
 use crate::folds::plan::Planner;
 use crate::machine::fixture::TestGroup;
 use crate::model::clusters::cluster::ClusterNumber;
@@ -41,6 +42,22 @@ fn fold_gives_the_version_its_digest_and_keeps_its_identity() {
     );
     assert_eq!((site.group.count("outbox"), site.group.user("ada").used_bytes), (1, 11));
     assert!(!site.send(prepared).unwrap().patched.unwrap().is_merged);
+}
+
+#[test]
+fn only_a_cluster_in_the_place_folds_although_another_stores_the_base() {
+    let mut site = with_appended_log(TestGroup::new());
+    site.group.register("beta", [0xb2; 16]).unwrap();
+    site.group.set_bucket(place("beta"));
+    site.group.now += super::FOLD_AFTER_MILLIS;
+    let beta = ClusterNumber::new(2);
+    let begins = |cluster, accepting: &[ClusterNumber]| {
+        let planner = Planner { cluster, accepting: accepting.iter().copied().collect(), ..site.planner(None) };
+        planner.plan(&site.group.tables).unwrap().is_some()
+    };
+    assert!(begins(beta, &[CLUSTER, beta]));
+    assert!(!begins(CLUSTER, &[CLUSTER, beta]));
+    assert!(!begins(CLUSTER, &[CLUSTER]));
 }
 
 #[test]

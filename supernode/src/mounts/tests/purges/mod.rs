@@ -9,6 +9,7 @@ use proto::rights::Rights;
 use self::disks::{Disks, MIB};
 use super::*;
 use crate::access::tests::shares::link;
+use crate::buckets::tests::places::place;
 use crate::context::memory::upload_reports::UploadReport;
 use crate::model::buckets::bucket;
 use crate::model::levels;
@@ -163,6 +164,26 @@ fn late_report_purges_only_what_was_in_the_trash_when_the_write_ended() {
     let reported = vec![Reported { upload: version.upload(), report, origin: None }];
     disks.report(&mut group, 0, |debts| debts.record_uploads(reported).unwrap());
     assert_eq!(group.trashed_paths(), ["/ada/after"]);
+}
+
+#[test]
+fn shortage_in_a_place_purges_only_once_the_bucket_has_moved_there() {
+    let mut group = TestGroup::new();
+    let mut disks = Disks::new();
+    // This cluster never reports, which would prevent every purge without the place.
+    group.register("beta", [0xb2; 16]).unwrap();
+    put_and_delete(&mut group, "/ada/deleted", 100);
+    let version = group.put("ada", "/ada/file");
+    group.set_bucket(place("alpha"));
+    let report = UploadReport { stored_bytes: 250 * MIB, is_refused: false };
+    disks.stored.insert(version, report.stored_bytes);
+    let reported = || vec![Reported { upload: version.upload(), report, origin: None }];
+    disks.report(&mut group, 0, |debts| debts.record_uploads(reported()).unwrap());
+    assert_eq!(group.trashed_paths(), ["/ada/deleted"]);
+
+    crate::model::counter::VERSION_SCAN.set(&group.tables, 0).unwrap();
+    disks.report(&mut group, 0, |debts| debts.record_uploads(reported()).unwrap());
+    assert!(group.trashed_paths().is_empty());
 }
 
 pub(super) fn scope_of(group: &TestGroup, version: VersionId) -> Vec<Scope> {
