@@ -48,6 +48,11 @@ pub(crate) fn locations(ticket: &[u8]) -> Option<Vec<Location>> {
     Some(std::iter::once(first).chain(read.others).collect())
 }
 
+/// Whether a read ticket is for a bucket that has a place.
+pub(crate) fn has_place(ticket: &[u8]) -> bool {
+    decode_read(ticket).is_some_and(|read| read.place.is_some())
+}
+
 fn decode_read(ticket: &[u8]) -> Option<Read> {
     let Purpose::Read(read) = Body::decode(Signed::decode(ticket).ok()?.body).ok()?.purpose? else { return None };
     Some(read)

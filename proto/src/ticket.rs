@@ -7,7 +7,7 @@
 
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use common::error::Kind;
-use common::ids::{KeyId, UserId};
+use common::ids::{ClusterId, KeyId, UserId};
 use common::time::ClusterTime;
 use prost::Message;
 use quick_cache::sync::Cache;
@@ -21,6 +21,13 @@ pub use v1::body::Purpose;
 pub const TICKET_BYTES_MAX: usize = 4096;
 
 const CONTEXT: &[u8] = b"dbfs-ticket-1:";
+
+impl v1::Place {
+    /// Whether `cluster` may cache the version.
+    pub fn includes(&self, cluster: ClusterId) -> bool {
+        self.cluster_ids.iter().any(|id| id.as_ref() == cluster.bytes())
+    }
+}
 
 /// A user as authenticated by one login. Tickets and grants carry a principal, so that they can be revoked when the
 /// login ends.

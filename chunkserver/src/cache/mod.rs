@@ -6,6 +6,7 @@
 //! - A key is an attempt id, or is derived from an id and a digest, so an entry can never be stale.
 //! - A chunk that several versions share is one entry, with an *alias* (a further key) for each version.
 //! - The cache stays within its budget, and shrinks when its file system gets full (P10, P11).
+//! - When the cluster leaves the place of a bucket, the cache is emptied, and refuses the readers of earlier tickets.
 //! - Each chunk is filled once, even if many readers miss it. The readers read the file while the fill writes it.
 //!
 //! Each cached chunk is a separate file. The chunk store would be a slow cache: it serves only synced records, and
@@ -22,7 +23,7 @@ mod transfer;
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::{fs, io};
 
 use common::disk::buffer::BufferPool;
@@ -38,6 +39,9 @@ use config::CacheConfig;
 use entry::{ChunkInfo, Entry};
 use index::Index;
 
+/// The file that holds the revision of the last reset, in decimal. It is absent before the first reset.
+const RESET_FILE: &str = "reset";
+
 pub(crate) struct ReadCache {
     config: CacheConfig,
     directory: PathBuf,
@@ -49,6 +53,8 @@ pub(crate) struct ReadCache {
     buffers: BufferPool,
     /// Whether the previous run's files have been loaded into the index. No new chunk is cached before that.
     is_loaded: AtomicBool,
+    /// The revision of the last reset, and `u64::MAX` during a reset. No chunk is admitted for a lower revision.
+    place_revision_min: AtomicU64,
     index: Mutex<Index>,
     /// The id of the directory's file system; `None` until its free space has been read.
     file_system: Mutex<Option<u64>>,
@@ -60,7 +66,7 @@ pub(crate) enum AdmitOutcome {
     New(Arc<Entry>),
     /// The chunk is cached, or another caller is filling it.
     Existing(Arc<Entry>),
-    /// The cache has no room for the chunk.
+    /// The cache has no room for the chunk, or has been reset since the reader's ticket was issued.
     Refused,
 }
 
@@ -84,6 +90,7 @@ impl ReadCache {
             random,
             buffers: BufferPool::new(buffer_bytes_max),
             is_loaded: AtomicBool::new(false),
+            place_revision_min: AtomicU64::new(0),
             index: Mutex::default(),
             file_system: Mutex::default(),
         })
@@ -113,8 +120,9 @@ impl ReadCache {
         self.index.lock().peek(key).filter(|entry| entry.is_complete()).map(|entry| ChunkInfo { key, ..entry.chunk })
     }
 
-    /// Adds an entry for `chunk`, and evicts the least recently used entries to make room. Blocks.
-    pub(crate) fn admit(&self, chunk: ChunkInfo) -> io::Result<AdmitOutcome> {
+    /// Adds an entry for `chunk`, and evicts the least recently used entries to make room. `place_revision` is that of
+    /// the reader's ticket. Blocks.
+    pub(crate) fn admit(&self, chunk: ChunkInfo, place_revision: u64) -> io::Result<AdmitOutcome> {
         if self.bytes_max() == 0 || !self.is_loaded.load(Ordering::Acquire) {
             return Ok(AdmitOutcome::Refused);
         }
@@ -123,6 +131,10 @@ impl ReadCache {
         let mut index = self.index.lock();
         if let Some(entry) = index.touch(chunk.key, self.clock.wall()) {
             return Ok(AdmitOutcome::Existing(entry));
+        }
+        // The index is locked, so a concurrent reset either refuses the entry here or finds it.
+        if place_revision < self.place_revision_min.load(Ordering::Acquire) {
+            return Ok(AdmitOutcome::Refused);
         }
         // Entries that are being filled cannot be evicted.
         let room = self.limit(&index, space).checked_sub(chunk.disk_bytes());
@@ -178,7 +190,31 @@ impl ReadCache {
         Ok(())
     }
 
+    /// Empties the cache, unless it has had the reset of this `revision`. Call it periodically after
+    /// [`ReadCache::maintain`], because the reset ends only after the fills in progress. Blocks.
+    pub(crate) fn reset(&self, revision: u64) -> io::Result<()> {
+        if self.bytes_max() == 0 || self.place_revision_min.load(Ordering::Acquire) == revision {
+            return Ok(());
+        }
+        self.place_revision_min.store(u64::MAX, Ordering::Release);
+        let mut index = self.index.lock();
+        let evicted = index.evict(0, None);
+        let is_empty = index.bytes() == 0;
+        drop(index);
+        delete(&evicted);
+        if is_empty {
+            disk::create_directories(&self.directory, 0o700)?;
+            // This also syncs the directory, so no deleted chunk returns after a power cut.
+            disk::write_durably(&self.directory.join(RESET_FILE), revision.to_string().as_bytes(), 0o600)?;
+            self.place_revision_min.store(revision, Ordering::Release);
+        }
+        Ok(())
+    }
+
     fn load(&self) -> io::Result<()> {
+        // An unreadable file only causes another reset.
+        let last_reset = fs::read_to_string(self.directory.join(RESET_FILE)).ok().and_then(|text| text.parse().ok());
+        self.place_revision_min.store(last_reset.unwrap_or(0), Ordering::Release);
         let mut found = file::scan(&self.directory, &self.cipher)?;
         found.sort_by_key(|(_, _, used)| *used);
         for (chunk, path, used) in found {

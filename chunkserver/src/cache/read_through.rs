@@ -49,6 +49,9 @@ pub(crate) trait Origin: Send + Sync + 'static {
 
     /// Whether a get of `range` should bring the whole chunk into the cache.
     fn is_worth_caching(&self, chunk: ChunkInfo, range: &Range<u64>) -> bool;
+
+    /// The revision of the buckets' places at which this cluster may cache the chunk.
+    fn place_revision(&self) -> u64;
 }
 
 pub(crate) trait FrameReader: Send + 'static {
@@ -99,10 +102,11 @@ impl CacheAccess {
         let may_share = is_wanted && cache.bytes_max() > 0 && chunk.aliases_max() > 0;
         let shared_key = if may_share { origin.shared_key(&found).await } else { None };
         let stored = ChunkInfo { key: shared_key.unwrap_or(key), ..chunk };
+        let place_revision = origin.place_revision();
         // Create the writer in the same blocking task as the entry. If this get is cancelled meanwhile, the writer is
         // dropped, which discards the empty entry.
         let admitted = blocking(move || {
-            let outcome = if is_wanted { cache.admit(stored)? } else { AdmitOutcome::Refused };
+            let outcome = if is_wanted { cache.admit(stored, place_revision)? } else { AdmitOutcome::Refused };
             if let (Some(_), AdmitOutcome::New(entry) | AdmitOutcome::Existing(entry)) = (shared_key, &outcome) {
                 cache.add_alias(entry, key);
             }

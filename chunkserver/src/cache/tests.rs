@@ -45,7 +45,7 @@ fn open(directory: &Path, chunks: u64) -> Arc<ReadCache> {
 }
 
 fn begin(cache: &Arc<ReadCache>, number: u8) -> CacheWriter {
-    let AdmitOutcome::New(entry) = cache.admit(chunk(number)).unwrap() else { panic!("chunk {number} is not new") };
+    let AdmitOutcome::New(entry) = cache.admit(chunk(number), 0).unwrap() else { panic!("chunk {number} is not new") };
     CacheWriter::new(Arc::clone(cache), entry, 0)
 }
 
@@ -80,8 +80,8 @@ fn chunks_being_filled_are_not_evicted_or_fetched_twice() {
     let directory = tempfile::tempdir().unwrap();
     let cache = open(directory.path(), 1);
     let writer = begin(&cache, 1);
-    assert!(matches!(cache.admit(chunk(1)).unwrap(), AdmitOutcome::Existing(_)));
-    assert!(matches!(cache.admit(chunk(2)).unwrap(), AdmitOutcome::Refused));
+    assert!(matches!(cache.admit(chunk(1), 0).unwrap(), AdmitOutcome::Existing(_)));
+    assert!(matches!(cache.admit(chunk(2), 0).unwrap(), AdmitOutcome::Refused));
     drop(writer);
     fill(&cache, 2);
     assert_eq!(cached(&cache), [2]);
@@ -173,6 +173,28 @@ async fn newest_aliases_share_one_file_survive_restarts_and_are_evicted_with_it(
 }
 
 #[test]
+fn reset_awaits_fills_refuses_earlier_tickets_and_is_not_repeated_after_a_restart() {
+    let directory = tempfile::tempdir().unwrap();
+    let cache = open(directory.path(), 3);
+    fill(&cache, 1);
+    let mut writer = begin(&cache, 2);
+    cache.reset(5).unwrap();
+    assert!(matches!(cache.admit(chunk(3), 5).unwrap(), AdmitOutcome::Refused));
+    writer.append(&content(2)).unwrap();
+    cache.reset(5).unwrap();
+    assert_eq!(cache.bytes(), 0);
+    let names = fs::read_dir(directory.path()).unwrap().map(|file| file.unwrap().file_name());
+    assert_eq!(Vec::from_iter(names), [RESET_FILE]);
+    let AdmitOutcome::New(entry) = cache.admit(chunk(3), 5).unwrap() else { panic!("the reset has not ended") };
+    CacheWriter::new(Arc::clone(&cache), entry, 0).append(&content(3)).unwrap();
+
+    let cache = open(directory.path(), 3);
+    cache.reset(5).unwrap();
+    assert!(cache.peek(chunk(3).key).is_some());
+    assert!(matches!(cache.admit(chunk(1), 4).unwrap(), AdmitOutcome::Refused));
+}
+
+#[test]
 fn unused_chunks_expire() {
     let (directory, time) = (tempfile::tempdir().unwrap(), ManualTime::default());
     let cache = open_with(directory.path(), budget(2), time.clock());
@@ -189,7 +211,7 @@ fn cache_empties_when_its_file_system_lacks_free_space() {
     let directory = tempfile::tempdir().unwrap();
     fill(&open(directory.path(), 2), 1);
     let cache = open_with(directory.path(), CacheConfig { free_percent_min: 100, ..budget(2) }, Clock::real());
-    assert!(matches!(cache.admit(chunk(2)).unwrap(), AdmitOutcome::Refused));
+    assert!(matches!(cache.admit(chunk(2), 0).unwrap(), AdmitOutcome::Refused));
     assert_eq!(cached(&cache), [0; 0]);
 }
 

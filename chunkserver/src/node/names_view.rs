@@ -49,6 +49,7 @@ struct View {
     keys: Vec<VerifyingKey>,
     ended: EndedLogins,
     requires_encryption: Option<bool>,
+    cache_reset: Option<u64>,
 }
 
 impl NamesView {
@@ -92,6 +93,7 @@ impl NamesView {
         }
         view.keys = keys.collect();
         view.requires_encryption = Some(rules.requires_encryption);
+        view.cache_reset = Some(rules.cache_reset);
         view.ended.add(&rules.revocations, time);
         if let Some(revoked) = &rules.revoked_keys {
             self.revoked_keys.replace(revoked.digests.iter().filter_map(|key| Digest::try_from(&**key).ok()).collect());
@@ -114,6 +116,11 @@ impl NamesView {
     /// Whether only nodes with a master key may store data. `None` until a supernode has answered.
     pub(crate) fn requires_encryption(&self) -> Option<bool> {
         self.view.read().requires_encryption
+    }
+
+    /// The revision at which this cluster last left the place of a bucket. `None` until a supernode has answered.
+    pub(crate) fn cache_reset(&self) -> Option<u64> {
+        self.view.read().cache_reset
     }
 
     /// Whether a supernode has answered within [`RULES_LIFETIME`].

@@ -13,6 +13,7 @@ use common::error::Kind;
 use common::ids::{AttemptId, ClusterId, Digest};
 use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as files;
+use proto::ticket::v1::Place;
 use proto::ticket::{Body, Purpose};
 
 use crate::cache::entry::ChunkInfo;
@@ -25,6 +26,9 @@ pub(super) struct File {
     pub(super) digest: Digest,
     /// The clusters that store the version.
     pub(super) holders: Vec<ClusterId>,
+    /// Set if only some clusters may cache the version.
+    pub(super) place: Option<Place>,
+    pub(super) place_revision: u64,
 }
 
 impl File {
@@ -32,10 +36,19 @@ impl File {
     pub(super) fn from_ticket(ticket: Bytes, body: Body) -> Result<Self, RpcError> {
         let refused = || RpcError::new(Kind::Denied, ErrorCode::TicketPurpose, "the ticket is not for a cached read");
         let Some(Purpose::Read(read)) = body.purpose else { return Err(refused()) };
-        let digest = Digest::try_from(read.digest.as_ref()).map_err(|_| refused())?;
+        let digest = read.place.as_ref().map_or(&read.digest, |place| &place.digest);
+        let digest = Digest::try_from(digest.as_ref()).map_err(|_| refused())?;
         let ids = std::iter::once(&read.cluster_id).chain(read.others.iter().map(|other| &other.cluster_id));
         let holders = ids.filter_map(|id| ClusterId::try_from(id.as_ref()).ok()).collect();
-        Ok(Self { ticket, version: read.version, size: read.size, digest, holders })
+        Ok(Self {
+            ticket,
+            version: read.version,
+            size: read.size,
+            digest,
+            holders,
+            place: read.place,
+            place_revision: read.place_revision,
+        })
     }
 
     /// The version key of a chunk. It includes the digest, because a restore from a backup could reuse a version id.

@@ -76,15 +76,20 @@ impl Overlay {
         })
     }
 
-    /// Loads the cache, and keeps it within its limits. Never returns.
+    /// Loads the cache, and keeps it within its limits and the buckets' places. Never returns.
     pub(crate) async fn maintain(self: Arc<Self>) {
         let step = || {
             let cache = Arc::clone(&self.cache);
+            let reset = self.cluster.names.cache_reset();
             async move {
-                let maintained = blocking(move || cache.maintain()).await;
+                let maintain = move || {
+                    cache.maintain()?;
+                    reset.map_or(Ok(()), |revision| cache.reset(revision))
+                };
+                let maintained = blocking(maintain).await;
                 maintained
                     .map(|()| Step::Idle)
-                    .map_err(|error| transfer_error(format!("cannot load the read cache: {error}")))
+                    .map_err(|error| transfer_error(format!("cannot maintain the read cache: {error}")))
             }
         };
         self.cluster.periodic_loop("read_cache", MAINTENANCE_PERIOD).run(step).await;

@@ -90,7 +90,11 @@ impl Origin for NearestCopies {
     }
 
     fn is_worth_caching(&self, _: ChunkInfo, _: &Range<u64>) -> bool {
-        true
+        self.file.place.as_ref().is_none_or(|place| place.includes(self.overlay.cluster.cluster_id()))
+    }
+
+    fn place_revision(&self) -> u64 {
+        self.file.place_revision
     }
 }
 

@@ -30,8 +30,8 @@ use crate::data_plane::read::cached::{CachedChunk, Remote, TieredChunks};
 const AVOID_TIMEOUTS: u32 = 3;
 
 impl TieredChunks for Tiering {
-    fn open_granted(self: Arc<Self>, grant: Grant) -> Box<dyn CachedChunk> {
-        Box::new(self.cache.get(TierOrigin { tiering: Arc::clone(&self), grant }))
+    fn open_granted(self: Arc<Self>, grant: Grant, place_revision: u64) -> Box<dyn CachedChunk> {
+        Box::new(self.cache.get(TierOrigin { tiering: Arc::clone(&self), grant, place_revision }))
     }
 }
 
@@ -52,6 +52,7 @@ impl CachedChunk for ReadThrough<TierOrigin> {
 struct TierOrigin {
     tiering: Arc<Tiering>,
     grant: Grant,
+    place_revision: u64,
 }
 
 /// Where a chunk's record is.
@@ -104,6 +105,10 @@ impl Origin for TierOrigin {
     /// and a short read does not justify fetching the whole chunk.
     fn is_worth_caching(&self, chunk: ChunkInfo, range: &Range<u64>) -> bool {
         self.grant.principal != Principal::NOBODY && 2 * (range.end - range.start) >= chunk.length
+    }
+
+    fn place_revision(&self) -> u64 {
+        self.place_revision
     }
 }
 

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 
 use super::manifest::Version;
 use crate::shared_cache::{CACHED_BYTES_MAX, CacheKey, Lookup};
+use crate::ticket::has_place;
 
 /// A client reports its look-ups at most this often.
 const REPORT_PERIOD: Duration = Duration::from_secs(1);
@@ -19,7 +20,8 @@ pub(super) struct CacheCollector(Arc<Mutex<Vec<u8>>>);
 /// Looks up `version` in the shared cache. On a hit, sets the version's content. On a miss, returns a collector.
 pub(super) async fn look_up(version: &mut Version) -> Option<CacheCollector> {
     let is_cached = version.content.is_none() && (1..=CACHED_BYTES_MAX).contains(&version.size);
-    let cache = version.router.shared_cache.as_ref().filter(|_| is_cached)?;
+    // Nothing tells in which site Redis is.
+    let cache = version.router.shared_cache.as_ref().filter(|_| is_cached && !has_place(&version.ticket.latest()))?;
     let found = cache.look_up(key(version)).await;
     version.router.report_cache_use(REPORT_PERIOD);
     match found {

@@ -49,6 +49,34 @@ fn cache_fetches_once_survives_restarts_and_never_serves_stale_or_damaged_data()
 }
 
 #[test]
+fn cluster_outside_the_place_empties_its_cache_and_only_relays_the_bucket() {
+    let mut overlay = Overlay::start(2, 1, &[]);
+    let fill_cache = |overlay: &Overlay, path: &str| {
+        until("the file to be cached", || {
+            overlay.download("alpha", path);
+            overlay.run_at("alpha", &format!("locate --json {path}")).ok().json()["cached"] == true
+        });
+    };
+    let cached_chunks = |overlay: &Overlay| {
+        let files = overlay.cache_files("alpha-1");
+        files.iter().filter(|path| path.extension().is_some_and(|it| it == "cached")).count()
+    };
+    overlay.upload("beta", FILE, LENGTH);
+    fill_cache(&overlay, FILE);
+    overlay.run("bucket set admin --place beta").ok();
+    until("the cache to be emptied", || cached_chunks(&overlay) == 0);
+
+    overlay.run("bucket create other").ok();
+    overlay.upload("beta", "/other/file", 70_000);
+    fill_cache(&overlay, "/other/file");
+    let fetched = overlay.fetched_bytes("alpha-1");
+    overlay.download("alpha", FILE);
+    assert!(overlay.fetched_bytes("alpha-1") > fetched, "the home cluster relays the file");
+    assert_eq!(cached_chunks(&overlay), 1);
+    assert_eq!(overlay.upload("alpha", "/admin/new", LENGTH), "beta");
+}
+
+#[test]
 fn cache_holds_no_plaintext_once_its_node_has_a_master_key() {
     let mut overlay = Overlay::start(2, 1, &[]);
     let source = overlay.installation.source();

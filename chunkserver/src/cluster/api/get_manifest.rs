@@ -12,7 +12,7 @@ use common::lifecycle::Version;
 use proto::bulk::receipt::Statement;
 use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as wire;
-use proto::ticket::Body;
+use proto::ticket::{Body, Purpose};
 
 use super::locations::Locator;
 use super::manifest_cache::{PAGE_CHUNKS, Page};
@@ -24,8 +24,15 @@ pub(super) async fn get_manifest(
     request: wire::GetManifestRequest,
     ticket: Body,
 ) -> Result<wire::GetManifestReply, RpcError> {
+    let place_revision = match &ticket.purpose {
+        Some(Purpose::Read(read)) if read.place.as_ref().is_none_or(|place| place.includes(cluster.cluster_id())) => {
+            read.place_revision
+        }
+        _ => 0,
+    };
     let (version, reader) = cluster.read_ticket(ticket, request.version)?;
-    let locator = Locator::new(&cluster, reader).await?;
+    let mut locator = Locator::new(&cluster, reader).await?;
+    locator.place_revision = place_revision;
     let limit = match request.limit {
         None => PAGE_CHUNKS,
         Some(0) => {

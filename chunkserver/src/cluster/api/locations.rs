@@ -31,6 +31,8 @@ pub(crate) struct Locator<'a> {
     pub(super) topology: Arc<ClusterTopology>,
     key: DataPlaneKey,
     reader: Principal,
+    /// As in [`CacheRead`].
+    pub(super) place_revision: u64,
 }
 
 impl<'a> Locator<'a> {
@@ -39,7 +41,7 @@ impl<'a> Locator<'a> {
         let key = keys.current().cloned().ok_or_else(|| {
             RpcError::new(Kind::Retry, ErrorCode::Starting, "this node has not heard from its leader yet")
         })?;
-        Ok(Self { cluster, topology: cluster.topology.view().await?, key, reader })
+        Ok(Self { cluster, topology: cluster.topology.view().await?, key, reader, place_revision: 0 })
     }
 
     /// Returns the locations from which `stored` can be read, most reliable copy first. `copies` lists each disk that
@@ -124,8 +126,13 @@ impl<'a> Locator<'a> {
     /// In every other case a node is listed as `Leaving`.
     fn tier_readers(&self, stored: &Statement, has_good_replica: bool) -> Vec<wire::ReplicaLocation> {
         let first = if has_good_replica { wire::ReplicaState::Leaving } else { wire::ReplicaState::Stored };
+        let read = |node: &NodeRow| CacheRead {
+            tier_grant: self.grant(stored, node.node).into(),
+            place_revision: self.place_revision,
+            ..CacheRead::default()
+        };
         let reader = |(node, state): (&NodeRow, wire::ReplicaState)| wire::ReplicaLocation {
-            grant: CacheRead::tier_grant(self.grant(stored, node.node)).into(),
+            grant: read(node).to_grant().into(),
             from_tier: true,
             ..node_location(node, state)
         };

@@ -30,8 +30,8 @@ pub(crate) trait CachedChunks: Send + Sync {
 
 /// The provider of this cluster's chunks that are in a tier.
 pub(crate) trait TieredChunks: Send + Sync {
-    /// Starts a get. The caller must have verified `grant`. Does no I/O.
-    fn open_granted(self: Arc<Self>, grant: Grant) -> Box<dyn CachedChunk>;
+    /// Starts a get. The caller must have verified `grant`. `place_revision` is that of [`CacheRead`]. Does no I/O.
+    fn open_granted(self: Arc<Self>, grant: Grant, place_revision: u64) -> Box<dyn CachedChunk>;
 }
 
 /// One get request that the cache serves.

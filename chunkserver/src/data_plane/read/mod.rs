@@ -97,7 +97,7 @@ pub(crate) fn admit(plane: &DataPlane, peer: Peer, get: &GetRequest) -> Result<A
         }
         Some((read, Some((_, tiers)))) => {
             let grant = admit_stored(plane, peer, &read.tier_grant, get, range.end)?.grant;
-            let chunk = if read.decode { plane.decode(grant)? } else { tiers.open_granted(grant) };
+            let chunk = if read.decode { plane.decode(grant)? } else { tiers.open_granted(grant, read.place_revision) };
             Source::Cache(chunk, Permission::Grant(grant))
         }
         Some((_, None)) | None => Source::Store(admit_stored(plane, peer, &get.grant, get, range.end)?),

@@ -13,7 +13,7 @@ use crate::context::call::Call;
 use crate::context::{Context, affiliation, convert};
 use crate::model::access::key;
 use crate::model::access::revocation::{self, Revocation};
-use crate::model::clusters::{cluster, cluster_link};
+use crate::model::clusters::{cache_rule, cluster, cluster_link};
 use crate::model::counter;
 
 const REVOCATIONS_MAX: u32 = 10_000;
@@ -24,13 +24,16 @@ pub(crate) async fn handle(call: Call, request: wire::TicketRulesRequest) -> Res
     let known = convert::check_number(request.revocations_known)?;
     affiliation::check_group(context, &request.cluster, request.affiliation.as_ref()).await?;
     let name = request.cluster.clone();
-    let (ended, seeds, registered, requires_encryption) = context
+    let (ended, seeds, registered, requires_encryption, cache_reset) = context
         .read(move |tables| {
+            let registered = cluster::by_name(tables, &name)?;
+            let cache_reset = registered.as_ref().map_or(Ok(0), |it| cache_rule::last_reset(tables, it.number))?;
             Ok((
                 revocation::after(tables, known, REVOCATIONS_MAX)?,
                 key::all(tables)?,
-                cluster::by_name(tables, &name)?,
+                registered,
                 counter::ENCRYPTION_REQUIRED.get(tables)? > 0,
+                cache_reset,
             ))
         })
         .await?;
@@ -51,6 +54,7 @@ pub(crate) async fn handle(call: Call, request: wire::TicketRulesRequest) -> Res
     Ok(wire::TicketRules {
         graph,
         requires_encryption,
+        cache_reset,
         revoked_keys: revoked_keys(context, &request.revoked_keys_known),
         names_timeline: context.group.timeline().get(),
         names_epoch,

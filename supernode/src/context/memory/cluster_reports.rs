@@ -363,7 +363,7 @@ impl ClusterReports {
 
 impl EpochReports {
     fn within(&self, allowed: &AllowedClusters) -> impl Iterator<Item = &Report> {
-        self.reports.values().filter(|report| allowed.contains(report.registered.id))
+        self.reports.values().filter(move |report| allowed.contains(report.registered.id))
     }
 
     /// The allowed clusters, without the avoided ones if another can take the file.

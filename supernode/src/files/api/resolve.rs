@@ -16,10 +16,14 @@ use crate::context::login_session::LoginSession;
 use crate::context::names_group::unexpected_reply;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
+use crate::model::clusters::cache_rule::CacheRule;
 use crate::model::delegations::queries::{Extent, check_read};
 use crate::model::error::ApplyError;
 use crate::model::versions::locate::{ContentLocation, Reading};
 use crate::model::versions::resolve::{Resolved, resolve, resolve_moved};
+
+/// A ticket has a limited size, so further clusters of a place only relay its chunks.
+const CACHING_CLUSTERS_MAX: usize = 64;
 
 pub(crate) async fn handle(call: Call, request: wire::ResolveRequest) -> Result<wire::ResolveReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
@@ -138,14 +142,15 @@ fn to_wire(
         (None, Some(file)) => (found.version, file.size_bytes, file.digest),
         (None, None) => return Err(unexpected_reply()),
     };
-    let purpose = Purpose::Read(ticket::v1::Read {
+    let read = ticket::v1::Read {
         digest: digest.bytes().to_vec().into(),
         size,
         bucket: convert::bucket_of(&found.entry.path),
         path_digest: path_digest(&found.entry.path, found.content.part.map(|_| found.version.get())).into(),
         replica: found.content.replica.clone(),
         ..convert::read_ticket(version.get(), sources)
-    });
+    };
+    let purpose = Purpose::Read(limit_caching(read, &found.cache_rule));
     let epoch = Some(context.group.applied_epoch());
     let ticket = context.keyring.sign(epoch, context.now(), lifetime.get(), session.principal, purpose)?;
     Ok(wire::ResolveReply {
@@ -155,4 +160,14 @@ fn to_wire(
         lineage: found.lineage,
         ..content_reply::to_wire(context, found.content)
     })
+}
+
+fn limit_caching(mut read: ticket::v1::Read, rule: &CacheRule) -> ticket::v1::Read {
+    read.place_revision = rule.revision;
+    if !rule.allowed.place.is_anywhere() {
+        let ids = rule.allowed.ids.iter().take(CACHING_CLUSTERS_MAX);
+        let cluster_ids = ids.map(|id| id.bytes().to_vec().into()).collect();
+        read.place = Some(ticket::v1::Place { digest: std::mem::take(&mut read.digest), cluster_ids });
+    }
+    read
 }

@@ -14,6 +14,7 @@ use crate::core::tense::{Series, Tense};
 use crate::model::access::past::PastRights;
 use crate::model::access::rules::{self, Permit};
 use crate::model::buckets::bucket;
+use crate::model::clusters::cache_rule::CacheRule;
 use crate::model::error::ApplyError;
 use crate::model::names::entry::{self, Entry};
 use crate::model::names::slot::Slot;
@@ -35,6 +36,8 @@ pub(crate) struct Resolved {
     pub(crate) version: VersionId,
     pub(crate) lineage: u64,
     pub(crate) content: Located,
+    /// The default unless clusters store the content.
+    pub(crate) cache_rule: CacheRule,
     /// Whether the caller reads through a grant or an access key.
     pub(crate) delegated: bool,
     /// Whether the bucket records reads in the audit log.
@@ -162,7 +165,9 @@ pub(crate) fn locate(
     };
     let audited = bucket::details(connection, permit.bucket.id)?.is_some_and(|details| details.audit_reads);
     let lineage = inode::of_version(row).lineage;
-    Ok(Resolved { entry, version: row.id, lineage, content, delegated: permit.delegated, audited })
+    let is_in_clusters = matches!(content.holder, ContentLocation::Clusters(_));
+    let cache_rule = if is_in_clusters { CacheRule::of(connection, permit.bucket.id)? } else { CacheRule::default() };
+    Ok(Resolved { entry, version: row.id, lineage, content, cache_rule, delegated: permit.delegated, audited })
 }
 
 /// Whether `wanted` is the current version of the key whose name the directory `path` has taken.
