@@ -41,6 +41,9 @@ encryption:
 supernode:
   # Display name of this supernode.
   name: ""
+  # The site of this supernode. Voters are spread over sites first. Empty: the site of its machine, or of the one
+  # cluster that has nodes at its address.
+  site: ""
   # Failure domain (rack, room). Empty: the host is its own zone.
   zone: ""
   # Name of the machine. Empty: the machine's own name.

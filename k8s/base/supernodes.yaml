@@ -95,6 +95,9 @@ spec:
             # Kubernetes copies this label from the host to the pod since version 1.35. Empty: the host is its own zone.
             - name: DBFS__SUPERNODE__ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            # To spread the supernodes over sites, name a label that differs between pods, such as the region's.
+            - name: DBFS__SUPERNODE__SITE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['dbfs-site']"}}
             - name: DBFS__SUPERNODE__ADMIN__ACCESS_KEY_ID
               valueFrom: {secretKeyRef: {name: dbfs-admin, key: access-key-id, optional: true}}
             - name: DBFS__SUPERNODE__ADMIN__SECRET_ACCESS_KEY

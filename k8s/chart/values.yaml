@@ -12,6 +12,9 @@ image:
 supernodes:
   # 1, 3 or 5, each on its own host.
   replicas: 3
+  # The label of the hosts whose values are the sites: topology.kubernetes.io/region or topology.kubernetes.io/zone.
+  # The pods are spread over them. Needs Kubernetes 1.35. Empty: a pod's site is its label dbfs-site, if it has one.
+  siteLabel: ""
   # An empty storageClass selects the default class.
   metadata: {size: 20Gi, storageClass: ""}
   # No CPU limit: a throttled member misses heartbeats.

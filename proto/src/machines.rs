@@ -15,7 +15,7 @@ pub const SETTING_VALUE_BYTES_MAX: usize = 4096;
 const LOCAL_KEYS: [(&str, &str); 5] = [
     ("encryption", ""),
     ("metrics", "listen hide_stores"),
-    ("supernode", "name zone host listen advertise found join admin"),
+    ("supernode", "name site zone host listen advertise found join admin"),
     (
         "chunkserver",
         "cluster node zone host site listen advertise found join supernodes durability store.directories kv.listen \

@@ -16,8 +16,8 @@ use crate::model::levels;
 use crate::status::background::{caller_links, census, peer_encryption};
 use crate::uploads::background::{persist_sessions, session_expiry};
 use crate::{
-    audit, backups, changes, clusters, delegations, folds, losses, mounts, objects, replication, search, snapshots,
-    space, stores, tiers, trash, webhooks,
+    audit, backups, changes, clusters, delegations, folds, losses, mounts, objects, replication, search, sites,
+    snapshots, space, stores, tiers, trash, webhooks,
 };
 
 /// Starts every loop with its name, period, additional trigger and step function.
@@ -29,6 +29,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
 
     loops.start(every(second, "signing_keys"), signing_keys::refresh);
     loops.start(every(second, "revoked_keys"), revoked_keys::refresh);
+    loops.start(every(second, "sites"), sites::refresh);
     loops.start(every(second, "search_index"), search::background::update);
     loops.start(every(second, "peer_encryption"), peer_encryption::inspect);
     loops.start(every(second, "caller_links"), caller_links::check);

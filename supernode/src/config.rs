@@ -24,6 +24,8 @@ common::settings! {
     pub struct Config {
         /// Display name of this supernode. Empty: its control address.
         pub name: String = String::new(),
+        /// The site of this supernode. Empty: that of its machine, or of the one cluster that has nodes at its address.
+        pub site: String = String::new(),
         /// Failure domain (rack, room). Empty: the host is its own zone.
         pub zone: String = String::new(),
         /// Name of the machine. Empty: the machine's own name.
@@ -361,6 +363,8 @@ impl Config {
             "identity_dir",
             "name the directory with ca.pem, node.pem and node.key",
         )?;
+        let is_name = self.site.len() <= 255 && self.site.trim() == self.site && !self.site.contains(char::is_control);
+        SECTION.require(is_name, "site", "write the name of a site, such as lyon")?;
         SECTION.address("listen", address::parse(&self.listen))?;
         SECTION.address("join", address::check_distinct(&self.join))?;
         self.advertised_address(&self.listen)?;
@@ -515,7 +519,8 @@ mod tests {
     #[test]
     fn invalid_settings_are_reported_by_key() {
         type ConfigEdit = fn(&mut Config);
-        let cases: [(&str, ConfigEdit); 10] = [
+        let cases: [(&str, ConfigEdit); 11] = [
+            ("site", |config| config.site = "lyon\n".to_owned()),
             ("voters", |config| config.voters = 2),
             ("listen", |config| config.listen = "7001".to_owned()),
             ("admin.password_file", |config| config.admin.user = "root".to_owned()),

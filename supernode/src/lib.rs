@@ -51,6 +51,7 @@ mod mounts;
 mod objects;
 mod replication;
 mod search;
+mod sites;
 mod snapshots;
 mod space;
 mod sso;

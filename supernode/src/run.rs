@@ -6,7 +6,7 @@ use std::time::Duration;
 use common::shutdown::Shutdown;
 use common::tls::{ALPN_CONTROL, Identity, Reloadable, Role};
 use consensus::rebuild::StoppedMember;
-use consensus::{Group, Settings};
+use consensus::{Group, MemberRecord, Settings};
 use futures::future::BoxFuture;
 use proto::control::GroupClient;
 use proto::error::ErrorCode;
@@ -125,13 +125,14 @@ pub fn open_stopped(config: &Config, seams: &Seams) -> Result<StoppedMember, Err
 
 fn settings(config: &Config, seams: &Seams, identity: Identity, bound: &str) -> Result<Settings, Error> {
     let control = config.advertised_address(bound)?;
+    let record = member_record(control, String::new(), &config.name, &config.host, &config.zone);
     Ok(Settings {
         directory: config.data_dir.clone(),
         keys: seams.keys.clone(),
         label: "names".to_owned(),
         role: Role::Supernode,
         identity: Arc::new(identity),
-        record: member_record(control, String::new(), &config.name, &config.host, &config.zone),
+        record: MemberRecord { site: config.site.clone(), ..record },
         join: config.join.clone(),
         found: config.found,
         voters: config.voters as usize,

@@ -19,6 +19,7 @@ pub(crate) fn installation() -> Report {
         data: format!("127.0.0.1:{}", 7100 + node),
         zone: "z".to_owned(),
         host: "h".to_owned(),
+        site: String::new(),
         voter: true,
         replication: Replication::UpToDate,
         silent_for: Some(Duration::ZERO),

@@ -1,10 +1,10 @@
-//! Reports voters that depend on one host or zone although the members allow better, and clusters with too few voters
-//! for the two failures that a bucket promises to survive.
+//! Reports voters that depend on one site, host or zone although the members allow better, and clusters with too few
+//! voters for the two failures that a bucket promises to survive.
 //!
 //! Only a condition that the servers correct by themselves lowers the health, so waiting for `healthy` always ends.
 
 use common::human;
-use common::spread::{Concentration, Location, find_critical};
+use common::spread::{Concentration, Location, SiteRank, find_critical};
 
 use super::{Health, Problem};
 use crate::model::REPORT_AGE_MAX;
@@ -12,8 +12,7 @@ use crate::names::{ClusterState, Member, NodeState, Replication, Report, Safety,
 
 pub(super) fn check(report: &Report, found: &mut Vec<Problem>) {
     let names = &report.names;
-    let supernodes = Electorate::new(names.members.iter(), names.members.iter());
-    found.extend(supernodes.check_spread("the supernodes", names.voters_wanted));
+    found.extend(Electorate::of_supernodes(report).check_spread("the supernodes", names.voters_wanted));
     let is_recent = |cluster: &&ClusterState| cluster.report_age.is_some_and(|age| age <= REPORT_AGE_MAX);
     for cluster in report.clusters.iter().filter(is_recent) {
         let safety = report.safety_of(&cluster.name);
@@ -36,24 +35,40 @@ struct Electorate<'a> {
     voters: Vec<Location<'a>>,
     /// Voters come first, so that a search for a better set begins where the servers' search does.
     available: Vec<&'a Member>,
+    site_rank: SiteRank,
 }
 
 impl<'a> Electorate<'a> {
-    fn new(all: impl Iterator<Item = &'a Member>, in_service: impl Iterator<Item = &'a Member>) -> Self {
+    fn new(
+        all: impl Iterator<Item = &'a Member>,
+        in_service: impl Iterator<Item = &'a Member>,
+        site_rank: SiteRank,
+    ) -> Self {
         let mut available = Vec::from_iter(in_service.filter(|member| member.replication == Replication::UpToDate));
         available.sort_by_key(|member| !member.voter);
-        Self { voters: all.filter(|member| member.voter).map(locate).collect(), available }
+        let voters = all.filter(|member| member.voter).map(|member| locate(member, site_rank)).collect();
+        Self { voters, available, site_rank }
+    }
+
+    fn of_supernodes(report: &'a Report) -> Self {
+        let members = &report.names.members;
+        let locations = Vec::from_iter(members.iter().map(|member| locate(member, SiteRank::default())));
+        let without_site = report.clusters.iter().filter(|cluster| cluster.site.is_empty());
+        let site_rank = SiteRank::of(&locations, &Vec::from_iter(without_site.map(|cluster| cluster.name.as_str())));
+        Self::new(members.iter(), members.iter(), site_rank)
     }
 
     fn of_cluster(cluster: &'a ClusterState) -> Self {
         let live = cluster.nodes.iter().filter(|node| node.state == NodeState::Live);
-        Self::new(cluster.nodes.iter().map(|node| &node.member), live.map(|node| &node.member))
+        Self::new(cluster.nodes.iter().map(|node| &node.member), live.map(|node| &node.member), SiteRank::default())
     }
 
     /// The best spread of `count` voters that the vote policies allow.
     fn attainable(&self, count: usize) -> Option<Concentration> {
-        let with =
-            |policy| Vec::from_iter(self.available.iter().copied().filter(|it| it.vote_policy == policy).map(locate));
+        let with = |policy| {
+            let members = self.available.iter().copied().filter(|it| it.vote_policy == policy);
+            Vec::from_iter(members.map(|member| locate(member, self.site_rank)))
+        };
         Concentration::least(count, &with(VotePolicy::Preferred), &with(VotePolicy::Automatic))
     }
 
@@ -62,9 +77,12 @@ impl<'a> Electorate<'a> {
         let now = Concentration::of(&self.voters);
         let problem = |possible: Option<Concentration>, health, fix| {
             let possible = possible.filter(|possible| now.is_weaker_than(*possible))?;
-            let (place, domain) = match now.has_critical_host && !possible.has_critical_host {
-                true => ("on host", find_critical(self.voters.iter().map(|voter| voter.host))?),
-                false => ("in zone", find_critical(self.voters.iter().map(|voter| voter.zone))?),
+            let (place, domain) = if now.has_critical_host && !possible.has_critical_host {
+                ("on host", find_critical(self.voters.iter().map(|voter| voter.host))?)
+            } else if now.has_critical_site && !possible.has_critical_site {
+                ("in site", find_critical(self.voters.iter().map(Location::site_or_zone))?)
+            } else {
+                ("in zone", find_critical(self.voters.iter().map(|voter| voter.zone))?)
             };
             let text = format!(
                 "{} of the {total} voters of {group} are {place} {}: its failure would lose the quorum",
@@ -76,7 +94,7 @@ impl<'a> Electorate<'a> {
         if count < 3 {
             return None;
         }
-        let all = Vec::from_iter(self.available.iter().copied().map(locate));
+        let all = Vec::from_iter(self.available.iter().copied().map(|member| locate(member, self.site_rank)));
         let wait =
             "wait for the votes to move; if they do not, check the other members and their space under `data_dir`";
         let clear_policies = "undo `dbfs cluster add-voter` or `remove-voter` with `dbfs node undrain`";
@@ -86,8 +104,8 @@ impl<'a> Electorate<'a> {
     }
 }
 
-fn locate(member: &Member) -> Location<'_> {
-    Location { host: &member.host, zone: &member.zone }
+fn locate(member: &Member, site_rank: SiteRank) -> Location<'_> {
+    Location { host: &member.host, zone: &member.zone, site: &member.site, site_rank }
 }
 
 /// Why the cluster would not grow to five voters if a bucket promised two failures.
@@ -151,6 +169,25 @@ mod tests {
         uneven.clusters[0].nodes[3].member.vote_policy = VotePolicy::Excluded;
         assert_one_problem(&uneven, Health::Healthy, "undrain");
         assert_one_problem(&report("aaabc", 5, Some(5)), Health::Healthy, "set `voters` to 3");
+    }
+
+    #[test]
+    fn avoidable_majority_of_supernodes_in_one_site_is_reported() {
+        let problem = |sites: &[&str]| {
+            let mut report = installation();
+            report.names.members = vec![report.names.members[0].clone(); sites.len()];
+            for ((at, site), member) in sites.iter().enumerate().zip(&mut report.names.members) {
+                member.site = (*site).to_owned();
+                member.host = at.to_string();
+                member.zone = at.to_string();
+                member.voter = at < 3;
+            }
+            Electorate::of_supernodes(&report).check_spread("the supernodes", 3).map(|problem| problem.text)
+        };
+        assert_eq!(problem(&["paris", "paris", "lyon", "lyon"]), None);
+        assert_eq!(problem(&["paris", "", "lyon", "lyon"]), None);
+        let text = problem(&["paris", "paris", "lyon", ""]).unwrap();
+        assert!(text.starts_with("2 of the 3 voters of the supernodes are in site paris"), "{text}");
     }
 
     #[test]

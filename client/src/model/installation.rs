@@ -52,6 +52,8 @@ pub struct Member {
     pub host: String,
     /// Its failure domain.
     pub zone: String,
+    /// For a supernode, its site, or its cluster if that has no site. Empty if it has neither, and for nodes.
+    pub site: String,
     /// Whether the member is a voter.
     pub voter: bool,
     /// How far the member has replicated the log, as the group's leader sees it: `up_to_date`, `catching_up`, `silent`,
@@ -427,6 +429,7 @@ impl From<wire::GroupMember> for Member {
             data: wire.data,
             host: wire.host,
             zone: wire.zone,
+            site: wire.site,
             voter: wire.voter,
             silent_for: wire.silent_millis.map(Duration::from_millis),
             lag_entries: wire.lag_entries,

@@ -33,7 +33,7 @@ pub(super) fn count_misplaced_shards(cluster: &wire::ClusterStatus, store: &Stor
         let mut spare = Vec::new();
         let live = cluster.nodes.iter().filter(|node| node.state() == wire::NodeState::Live);
         for member in live.filter_map(|node| node.member.as_ref()) {
-            let location = Location { host: &member.host, zone: &member.zone };
+            let location = Location { host: &member.host, zone: &member.zone, ..Location::default() };
             match shard.replicas.iter().find(|replica| replica.node_id == member.node_id).map(|it| it.state()) {
                 Some(ReplicaState::Leader | ReplicaState::Follower) => voters.push(location),
                 Some(ReplicaState::Joining | ReplicaState::Down) | None => spare.push(location),

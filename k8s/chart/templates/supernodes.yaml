@@ -23,6 +23,13 @@ spec:
       {{- include "dbfs.serverPod" . | nindent 6 }}
       {{- include "dbfs.restrictedPod" (list $ $own) | nindent 6 }}
       {{- include "dbfs.spreadMembers" $labels | nindent 6 }}
+        {{- if eq (toString $own.siteLabel) "topology.kubernetes.io/region" }}
+        - topologyKey: topology.kubernetes.io/region
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels: {{ toJson $labels }}
+        {{- end }}
       initContainers:
         - name: identity
           {{- include "dbfs.identityContainer" . | nindent 10 }}
@@ -51,6 +58,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             - name: DBFS__SUPERNODE__ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            - name: DBFS__SUPERNODE__SITE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ $own.siteLabel | default "dbfs-site" }}']"}}
             - name: DBFS__SUPERNODE__ADMIN__ACCESS_KEY_ID
               valueFrom: {secretKeyRef: {name: {{ include "dbfs.adminSecret" . }}, key: access-key-id, optional: true}}
             - name: DBFS__SUPERNODE__ADMIN__SECRET_ACCESS_KEY

@@ -6,6 +6,7 @@ mod loops;
 mod order_execution;
 mod peer_requests;
 pub(crate) mod queries;
+mod sites;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -141,6 +142,9 @@ impl<M: Machine> Group<M> {
             timings: settings.timings,
             departures: Mutex::default(),
             promises_two_failures: false.into(),
+            sites: Mutex::default(),
+            site_level: M::SITE_LEVEL,
+            candidate_term: 0_u64.into(),
             targets: MembershipTargets::from_settings(&settings),
             renewed: tokio::sync::Notify::new(),
         });

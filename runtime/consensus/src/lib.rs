@@ -85,5 +85,5 @@ pub use proto::names::v1::VotePolicy;
 pub use settings::{Limits, Settings, Timings, VOTERS_AUTOMATIC};
 pub use sqlite::open_in_memory;
 pub use state::{former_addresses, is_rebuilt_elsewhere, level_of_tables, set_level_of_tables, within_steps};
-pub use status::{Condition, GroupStatus, Member, MemberFaults, MemberRecord, Reachability, Role};
+pub use status::{Condition, GroupStatus, Member, MemberFaults, MemberRecord, Reachability, Role, Sites};
 pub use timeline::Timeline;

@@ -25,6 +25,9 @@ pub trait Machine: Send + 'static {
     /// The feature level from which the members compare their histories and their tables; `None` if they never do.
     const HISTORY_LEVEL: Option<FeatureLevel> = None;
 
+    /// The feature level from which the members' records have their sites; `None` if they never do.
+    const SITE_LEVEL: Option<FeatureLevel> = None;
+
     /// The highest feature level that this build supports. The group moves to the highest level that all of its members
     /// support, by committing that level.
     fn level(&self) -> FeatureLevel {

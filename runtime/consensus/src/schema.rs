@@ -145,6 +145,7 @@ impl From<&MemberRecord> for Record {
             name: record.name.clone(),
             zone: record.zone.clone(),
             host: record.host.clone(),
+            site: record.site.clone(),
             level: record.level.get(),
             public_keys: encode_public_keys(&record.public_keys),
         }
@@ -159,6 +160,7 @@ impl From<Record> for MemberRecord {
             name: record.name,
             zone: record.zone,
             host: record.host,
+            site: record.site,
             level: FeatureLevel::new(record.level),
             public_keys: public_keys(&record.public_keys),
         }

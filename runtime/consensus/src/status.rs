@@ -1,10 +1,12 @@
 //! A member's status report: its own role, the leader, and all members.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::{ClusterId, Digest, Epoch, LogIndex, NodeId};
+use common::spread::SiteRank;
 use common::time::ClusterTime;
 use proto::names::v1::VotePolicy;
 
@@ -38,6 +40,9 @@ pub struct MemberRecord {
     pub zone: String,
     /// The machine it runs on.
     pub host: String,
+    /// The site in its configuration, from [`Machine::SITE_LEVEL`](crate::Machine::SITE_LEVEL) on. The layer derives
+    /// [`Sites`] from it.
+    pub site: String,
     /// The highest feature level that its build knows. [`crate::Group::open`] sets it.
     pub level: FeatureLevel,
     /// The digests of the public keys with which the member authenticates ([`common::tls::key_of`]). The group sets
@@ -66,6 +71,24 @@ impl Deref for Member {
 
     fn deref(&self) -> &MemberRecord {
         &self.record
+    }
+}
+
+/// The sites of the members, as the layer has last set them ([`crate::Group::set_sites`]).
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Sites {
+    /// Empty for a member without a site. A member that has just joined may be missing.
+    pub of_members: BTreeMap<NodeId, String>,
+    /// How much the sites count in the choice of voters.
+    pub rank: SiteRank,
+    /// The members that are far from all clients. They lead only if no other voter can, or on request.
+    pub remote: BTreeSet<NodeId>,
+}
+
+impl Sites {
+    /// The site of `node`; empty if it has none.
+    pub fn of(&self, node: NodeId) -> &str {
+        self.of_members.get(&node).map_or("", String::as_str)
     }
 }
 

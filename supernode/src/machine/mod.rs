@@ -35,6 +35,7 @@ impl Machine for NamesMachine {
 
     const FLOOR: FeatureLevel = levels::PREVIOUS_LEVEL;
     const HISTORY_LEVEL: Option<FeatureLevel> = Some(old_levels::SAFEGUARDS);
+    const SITE_LEVEL: Option<FeatureLevel> = Some(levels::SITES);
 
     fn level(&self) -> FeatureLevel {
         levels::LATEST

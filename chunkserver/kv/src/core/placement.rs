@@ -210,7 +210,8 @@ impl<'a> Planner<'a> {
 
     fn concentration(&self, node_ids: impl Iterator<Item = u64>) -> Concentration {
         let nodes = node_ids.filter_map(|id| self.nodes.0.get(&id));
-        Concentration::of(&Vec::from_iter(nodes.map(|node| Location { host: &node.host, zone: &node.zone })))
+        let locations = nodes.map(|node| Location { host: &node.host, zone: &node.zone, ..Location::default() });
+        Concentration::of(&Vec::from_iter(locations))
     }
 
     fn replicas_on(&self, node_id: u64) -> usize {

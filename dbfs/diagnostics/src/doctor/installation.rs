@@ -153,6 +153,7 @@ mod tests {
             data: String::new(),
             host: format!("h{at}"),
             zone: String::new(),
+            site: String::new(),
             voter: true,
             replication,
             silent_for: None,

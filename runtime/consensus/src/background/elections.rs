@@ -9,6 +9,7 @@
 //! its log and hands over (`watchdog.rs`).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use common::random::Random;
@@ -93,13 +94,15 @@ impl ElectionTimer {
     }
 
     /// The wait after a leader's lease, and between two attempts. Without load, the lease and this wait add up to
-    /// between `election_min` and `election_max`. `jitter` is between 0 and 1.
+    /// between `election_min` and `election_max`. `jitter` is between 0 and 1. A remote member waits longer than
+    /// all others.
     fn timeout(&self, jitter: f64) -> Duration {
         let view = &self.proposer.member_view;
         let allowance = view.liveness.allowance();
         let shortest = view.timings.candidate_timeout_min();
         let spread = (view.timings.election_max / 2).saturating_sub(shortest) + allowance;
-        shortest + allowance + spread.mul_f64(jitter)
+        let deference = if view.sites().remote.contains(&view.identity.node) { spread } else { Duration::ZERO };
+        shortest + allowance + deference + spread.mul_f64(jitter)
     }
 
     /// Whether this member is behind, and should leave the election after `vote` to a voter that is not.
@@ -127,6 +130,7 @@ impl ElectionTimer {
     /// Starts a pre-vote. Raft ignores this on a learner.
     async fn stand_for_election(&self, vote: Vote) -> Result<(), Fatal> {
         let raft = &self.proposer.raft;
+        self.proposer.member_view.candidate_term.store(vote.leader_id.term.saturating_add(1), Ordering::Relaxed);
         // A transfer to nobody ends openraft's lease for the leader of `vote`, and has no other effect.
         let _ = raft.handle_transfer_leader(TransferLeaderRequest::new(vote, NOBODY, None)).await?;
         raft.trigger().elect(true).await

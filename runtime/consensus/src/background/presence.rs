@@ -15,6 +15,7 @@ use crate::member::own_key::OwnKey;
 use crate::propose::log_proposer::LogProposer;
 use crate::schema::{Announce, Kind, Record};
 use crate::settings::Settings;
+use crate::state::MemberRow;
 use crate::status::MemberRecord;
 use crate::transport::{PeerDescription, Peers, encode_record, retirement};
 
@@ -64,7 +65,7 @@ impl Presence {
                 }
                 let silence = self.proposer.member_view.timekeeper.since_leader_contact();
                 let isolated = silence.is_none_or(|silence| silence > ISOLATED_AFTER);
-                if !announced || isolated {
+                if !announced || isolated || self.is_site_due() {
                     announced = self.announce_to_leader(is_early).await;
                 }
             }
@@ -78,10 +79,18 @@ impl Presence {
         }
     }
 
+    /// Whether the group has left the site out of this member's record, and can store it by now.
+    fn is_site_due(&self) -> bool {
+        let view = &self.proposer.member_view;
+        let is_outdated =
+            |row: &MemberRow| row.node == view.identity.node.get() && row.record.site != self.settings.record.site;
+        view.records_sites() && view.state.members.borrow().iter().any(is_outdated)
+    }
+
     /// Commits this leader's own record, unless it is committed already.
     async fn commit_own_record(&self) -> bool {
         let node = self.peers.identity.node.get();
-        let record = self.own_key.with_public_keys(&self.settings.record);
+        let record = self.proposer.member_view.committable(self.own_key.with_public_keys(&self.settings.record));
         if is_current(&self.proposer, node, &record) {
             return true;
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use common::ids::NodeId;
 use common::time::Instant;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::Precondition;
@@ -20,7 +21,7 @@ use crate::membership::{self, FailureDomains, LAG_ENTRIES_MAX, Step, View};
 use crate::propose::log_proposer::LogProposer;
 use crate::schema::{Deactivate, Forget, Kind};
 use crate::space::MemberSpace;
-use crate::status::MemberRecord;
+use crate::state::MemberRow;
 
 const PERIOD: Duration = Duration::from_millis(500);
 /// The pause after a successful step. It is short because the next step is often due already.
@@ -50,7 +51,11 @@ pub(crate) async fn run(proposer: LogProposer, space: Arc<MemberSpace>) {
         view.unsteady = steadiness.observe(&view, &wanted, now.since(since));
         // A member with a full disk is about to fail, so it gets no vote.
         view.unsteady.extend(view.learners.iter().filter(|node| space.is_short(**node, now)));
-        let Some(step) = next_step(&view, &wanted).or_else(|| leave_full_disk(&view, &space, now)) else {
+        // A leader that was chosen by a transfer stays, because an administrator or a fault has asked for that.
+        let was_elected = proposer.member_view.candidate_term.load(Ordering::Relaxed) == leading.term;
+        let move_nearer = || membership::nearer_leader(&view, &wanted).filter(|_| was_elected).map(Step::HandOver);
+        let step = next_step(&view, &wanted).or_else(|| leave_full_disk(&view, &space, now)).or_else(move_nearer);
+        let Some(step) = step else {
             continue;
         };
         match execute(&proposer, step).await {
@@ -110,13 +115,20 @@ fn collect_view(proposer: &LogProposer, leading_for: Duration, changed: Option<(
     let rows = proposer.member_view.state.members.borrow().clone();
     let aside = rows.iter().filter(|row| !row.active);
     let aside = aside.map(|row| (row.node, now.since(row.aside_since)));
-    let domains = |record: &MemberRecord| FailureDomains { host: record.host.clone(), zone: record.zone.clone() };
+    let sites = proposer.member_view.sites();
+    let domains = |row: &MemberRow| FailureDomains {
+        host: row.record.host.clone(),
+        zone: row.record.zone.clone(),
+        site: sites.of(NodeId::new(row.node)).to_owned(),
+    };
     let mut view = View {
         us: metrics.id,
         configs: membership.get_joint_config().clone(),
         learners: membership.non_write_voter_ids().collect(),
         active: rows.iter().map(|row| (row.node, row.active)).collect(),
-        domains: rows.iter().map(|row| (row.node, domains(&row.record))).collect(),
+        domains: rows.iter().map(|row| (row.node, domains(row))).collect(),
+        site_rank: sites.rank,
+        remote: sites.remote.iter().map(|node| node.get()).collect(),
         unsteady: BTreeSet::new(),
         promises_two_failures: proposer.member_view.promises_two_failures.load(Ordering::Relaxed),
         aside: aside.collect(),

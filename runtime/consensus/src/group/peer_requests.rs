@@ -69,7 +69,7 @@ impl PeerRequestHandler for MemberRequests {
         self.warn_of_duplicate_name(&record);
         let join = Kind::Join(Join {
             nonce: nonce.bytes().to_vec().into(),
-            record: Some(Record::from(&record)),
+            record: Some(Record::from(&view.committable(record))),
             members_max: self.members_max as u64,
             public_key: public_key.bytes().to_vec().into(),
             node: returning.unwrap_or_default(),
@@ -106,6 +106,7 @@ impl PeerRequestHandler for MemberRequests {
 
     async fn announce(&self, node: u64, record: MemberRecord, public_key: Digest) -> Result<AnnounceOutcome, Error> {
         self.proposer.leadership()?;
+        let record = self.proposer.member_view.committable(record);
         if is_current(&self.proposer, node, &record) {
             return Ok(AnnounceOutcome::Recorded);
         }

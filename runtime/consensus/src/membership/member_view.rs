@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use common::ids::{Epoch, NodeId};
@@ -15,11 +15,12 @@ use crate::cluster_time::Timekeeper;
 use crate::error::Error;
 use crate::health::Health;
 use crate::liveness::{Liveness, fitness};
+use crate::machine::FeatureLevel;
 use crate::membership::{Departures, LAG_ENTRIES_MAX, MembershipTargets};
 use crate::raft::Raft;
 use crate::settings::Timings;
 use crate::state::{MemberRow, Shared};
-use crate::status::{Condition, GroupStatus, Member, MemberFaults, Reachability, Role};
+use crate::status::{Condition, GroupStatus, Member, MemberFaults, MemberRecord, Reachability, Role, Sites};
 use crate::transport::Identity;
 
 pub(crate) struct MemberView {
@@ -33,6 +34,11 @@ pub(crate) struct MemberView {
     /// The members that should leave, as set by [`crate::Group::set_departures`].
     pub(crate) departures: Mutex<Departures>,
     pub(crate) promises_two_failures: AtomicBool,
+    pub(crate) sites: Mutex<Arc<Sites>>,
+    /// See [`crate::Machine::SITE_LEVEL`].
+    pub(crate) site_level: Option<FeatureLevel>,
+    /// The term for which this member's election timer has last made it a candidate. A transfer does not count.
+    pub(crate) candidate_term: AtomicU64,
     pub(crate) targets: MembershipTargets,
     /// Notified when this member's leadership must start again with a new epoch.
     pub(crate) renewed: tokio::sync::Notify,
@@ -60,6 +66,19 @@ impl MemberView {
                 vote_policy: row.vote_policy,
             })
             .collect()
+    }
+
+    pub(crate) fn sites(&self) -> Arc<Sites> {
+        Arc::clone(&self.sites.lock())
+    }
+
+    pub(crate) fn records_sites(&self) -> bool {
+        self.site_level.is_some_and(|level| self.state.position.borrow().level >= level)
+    }
+
+    /// The part of `record` that may enter the log. A member of release 0.4.0 stops at an entry with a site (P12).
+    pub(crate) fn committable(&self, record: MemberRecord) -> MemberRecord {
+        if self.records_sites() { record } else { MemberRecord { site: String::new(), ..record } }
     }
 
     pub(crate) fn leader_id(&self) -> Option<u64> {

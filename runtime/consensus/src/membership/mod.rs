@@ -8,7 +8,8 @@
 //! A leaving member hands over its leadership. It also hands over its vote if another member can take it. A retired
 //! member loses its vote as soon as the others have a quorum without it, and is then removed permanently. If an
 //! administrator prefers a learner as a voter, that learner replaces a voter that is not preferred.
-//! `order_validation.rs` validates such orders. Within them, `voter_choice.rs` spreads the votes over hosts and zones.
+//! `order_validation.rs` validates such orders. Within them, `voter_choice.rs` spreads the votes over sites, hosts and
+//! zones.
 //!
 //! Invariant: if a change of voters is interrupted, the next leader completes it with the intended configuration. It
 //! cannot use openraft's `voter_ids()`, which returns both the old and the new voters. Surplus voters lose their vote,
@@ -23,12 +24,15 @@ pub(crate) mod voter_choice;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use common::spread::SiteRank;
 use proto::names::v1::VotePolicy;
 
 use crate::settings::{Settings, VOTERS_AUTOMATIC};
 
 /// A member that lacks more log entries than this has not caught up. See also `liveness/backlog.rs`.
 pub(crate) const LAG_ENTRIES_MAX: u64 = 1000;
+/// A voter that has answered within this time becomes the next leader before a remote one.
+const PROMPT_WITHIN: Duration = Duration::from_secs(1);
 
 /// The leader's view of the group.
 #[derive(Clone, Debug, Default)]
@@ -41,6 +45,9 @@ pub(crate) struct View {
     /// All committed members, and whether each is active (`false`: set aside).
     pub(crate) active: BTreeMap<u64, bool>,
     pub(crate) domains: BTreeMap<u64, FailureDomains>,
+    pub(crate) site_rank: SiteRank,
+    /// See [`crate::Sites::remote`].
+    pub(crate) remote: BTreeSet<u64>,
     /// Members on which a change of voters should not rely yet, if the change can wait (`steadiness.rs`).
     pub(crate) unsteady: BTreeSet<u64>,
     /// See [`crate::Group::set_promises_two_failures`].
@@ -58,11 +65,12 @@ pub(crate) struct View {
     pub(crate) preferred: BTreeSet<u64>,
 }
 
-/// The host and the zone in a member's record.
+/// The host and the zone in a member's record, and its site.
 #[derive(Clone, Debug)]
 pub(crate) struct FailureDomains {
     pub(crate) host: String,
     pub(crate) zone: String,
+    pub(crate) site: String,
 }
 
 /// The members that should leave.
@@ -181,13 +189,20 @@ fn successor(view: &View, wanted: &MembershipTargets) -> Option<u64> {
 }
 
 /// Chooses the next leader among the voters that have caught up. Prefers voters that are fit and not leaving, then
-/// the one that responded most recently.
+/// those that are not remote, then the one that responded most recently.
 pub(crate) fn next_leader(view: &View) -> Option<u64> {
     let others = view.voters().into_iter().filter(|node| *node != view.us && view.caught_up.contains(node));
     others.min_by_key(|node| {
         let silence = view.silent.get(node).copied().unwrap_or(Duration::MAX);
-        (view.unfit.contains(node), view.departures.leaving.contains(node), silence)
+        let is_near = !view.remote.contains(node) && silence < PROMPT_WITHIN;
+        (view.unfit.contains(node), view.departures.leaving.contains(node), !is_near, silence)
     })
+}
+
+/// If this leader is remote, a steady voter that is not.
+pub(crate) fn nearer_leader(view: &View, wanted: &MembershipTargets) -> Option<u64> {
+    let is_better = |next: &u64| !view.remote.contains(next) && !view.unsteady.contains(next);
+    view.remote.contains(&view.us).then(|| successor(view, wanted))?.filter(is_better)
 }
 
 fn is_away(view: &View, wanted: &MembershipTargets, node: u64) -> bool {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use common::spread::{Concentration, Location};
 
-use super::{Departures, MembershipTargets, Step, View, is_away, successor};
+use super::{Departures, FailureDomains, MembershipTargets, Step, View, is_away, successor};
 
 /// The number of voters that survives two failures.
 const VOTERS_MAX: usize = 5;
@@ -159,8 +159,9 @@ impl<'a> VoterChoice<'a> {
     }
 
     fn locate(&self, nodes: impl IntoIterator<Item = u64>) -> Vec<Location<'a>> {
-        let locate = |node| self.view.domains.get(&node).map(|it| Location { host: &it.host, zone: &it.zone });
-        nodes.into_iter().map(|node| locate(node).unwrap_or_default()).collect()
+        let unknown = Location { site_rank: self.view.site_rank, ..Location::default() };
+        let locate = |it: &'a FailureDomains| Location { host: &it.host, zone: &it.zone, site: &it.site, ..unknown };
+        nodes.into_iter().map(|node| self.view.domains.get(&node).map_or(unknown, locate)).collect()
     }
 
     fn voters_with(&self, old: Option<u64>, new: &[u64]) -> impl Iterator<Item = u64> {

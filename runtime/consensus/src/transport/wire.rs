@@ -279,6 +279,7 @@ pub(crate) fn encode_record(node: u64, record: &MemberRecord) -> pb::Member {
         name: record.name.clone(),
         zone: record.zone.clone(),
         host: record.host.clone(),
+        site: record.site.clone(),
         voter: false,
         active: true,
         level: record.level.get(),
@@ -300,10 +301,11 @@ pub(crate) fn decode_record(member: Option<pb::Member>) -> Result<MemberRecord, 
         name: member.name,
         zone: member.zone,
         host: member.host,
+        site: member.site,
         level: FeatureLevel::new(member.level),
         public_keys: public_keys(&member.public_keys),
     };
-    let texts = [&record.control, &record.data, &record.name, &record.zone, &record.host];
+    let texts = [&record.control, &record.data, &record.name, &record.zone, &record.host, &record.site];
     if record.control.is_empty()
         || texts.iter().any(|text| text.len() > RECORD_TEXT_BYTES_MAX)
         || record.public_keys.len() > PUBLIC_KEYS_MAX

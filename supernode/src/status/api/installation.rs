@@ -268,6 +268,7 @@ fn status_without_report(cluster: &Cluster) -> wire::ClusterStatus {
 
 pub(crate) fn group_status(context: &Context) -> wire::GroupStatus {
     let (status, mut reach) = (context.group.status(), context.group.reach());
+    let sites = context.group.sites();
     let member = |member: &consensus::Member| {
         let reach = reach.remove(&member.node_id);
         let faults = context.group.member_faults(member.node_id);
@@ -277,6 +278,7 @@ pub(crate) fn group_status(context: &Context) -> wire::GroupStatus {
             name: member.name.clone(),
             control: member.control.clone(),
             data: member.data.clone(),
+            site: sites.of(member.node_id).to_owned(),
             zone: member.zone.clone(),
             host: member.host.clone(),
             voter: member.voter,

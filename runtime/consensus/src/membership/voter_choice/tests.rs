@@ -1,5 +1,7 @@
 //! Runs the planner on chosen and on random groups, and compares its results with an exhaustive search.
 
+mod sites;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -7,7 +9,6 @@ use common::random::Random;
 use proto::names::v1::VotePolicy;
 
 use super::*;
-use crate::membership::FailureDomains;
 use crate::membership::order_validation::{MemberOrder, apply_step, validate};
 use crate::membership::planner::next_step;
 use crate::membership::tests::{AWAY, WANTED, subsets, view};
@@ -20,7 +21,8 @@ const BRIEFLY: Duration = Duration::from_secs(10);
 /// Each letter is the host, and the zone, of one member. The first `voters` members vote, and member 1 leads.
 fn group(hosts: &str, voters: usize) -> View {
     let nodes = Vec::from_iter(1..=hosts.len() as u64);
-    let domains = hosts.chars().map(|host| FailureDomains { host: host.into(), zone: host.into() });
+    let domains =
+        hosts.chars().map(|host| FailureDomains { host: host.into(), zone: host.into(), site: String::new() });
     View { domains: (1..).zip(domains).collect(), ..view(&nodes[..voters], &nodes[voters..]) }
 }
 
