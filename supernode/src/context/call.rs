@@ -92,6 +92,7 @@ impl Call {
             Err(error) if error.kind == Kind::Full => self.find_stored(dedupe).await?.ok_or(error)?,
             reply => reply?,
         };
+        self.context.confirm_reply(&reply).await?;
         self.replies.record(&reply);
         if reply.denied {
             self.trail.count_denial();
@@ -105,7 +106,11 @@ impl Call {
     /// The reply that this supernode has stored for the request `asked`.
     pub(crate) async fn find_stored(&self, asked: Option<log::Dedupe>) -> Result<Option<log::Reply>, RpcError> {
         let Some(asked) = asked else { return Ok(None) };
-        self.context.read_local(move |tables| requests::stored_reply(tables, &asked)).await
+        let stored = self.context.read_local(move |tables| requests::stored_reply(tables, &asked)).await?;
+        if let Some(reply) = &stored {
+            self.context.confirm_reply(reply).await?;
+        }
+        Ok(stored)
     }
 
     pub(crate) fn require_supernode(&self) -> Result<(), RpcError> {

@@ -194,6 +194,7 @@ impl LoginSession {
             let asked = dedupe.clone();
             let kept = context.read(move |tables| self.stored_reply(tables, asked.as_ref())).await?;
             if let Some(reply) = kept {
+                context.confirm_reply(&reply).await?;
                 return reply_body(reply);
             }
         }

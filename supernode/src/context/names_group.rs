@@ -208,8 +208,17 @@ impl NamesGroup {
         let buckets_per_user_max = Some(self.buckets_per_user_max).filter(|max| *max != BUCKETS_PER_USER_MAX);
         let date = self.date(&body);
         let proposed_nanos = date.as_ref().map(|date| date.nanos);
+        let other_site_answers = stores_versions(&body).then(|| self.other_site_answers()).flatten();
         let body = Some(body);
-        let command = log::Command { dedupe, entries_per_user_max, source, body, buckets_per_user_max, proposed_nanos };
+        let command = log::Command {
+            dedupe,
+            entries_per_user_max,
+            source,
+            body,
+            buckets_per_user_max,
+            proposed_nanos,
+            other_site_answers,
+        };
         let reply = self.finish_proposal(date, self.group.propose(command).await)?;
         if let Some(bucket) = reply.refusing_bucket {
             self.refused_writes.record(BucketId::new(bucket), self.now());
@@ -232,6 +241,27 @@ impl NamesGroup {
                 _ => return reply_body(reply),
             }
         }
+    }
+
+    /// The value for [`log::Command::other_site_answers`].
+    pub(crate) fn other_site_answers(&self) -> Option<bool> {
+        self.group.other_site_answers().filter(|_| self.group.level() >= levels::SITES)
+    }
+
+    /// Waits until the supernodes of two sites have all committed commands, if there are two sites.
+    /// Errors: `OutcomeUnknown`, because the commands survive unless this site is lost.
+    pub(crate) async fn wait_for_other_site(&self) -> Result<(), RpcError> {
+        self.group.wait_for_other_site().await.map_err(|_| {
+            let message = "the write is stored in one site, but no supernode in another site has confirmed it";
+            RpcError::new(Kind::Retry, ErrorCode::OutcomeUnknown, message)
+                .hint("see `dbfs status`, and check the file when the other site answers again")
+                .retry_after(RETRY_AFTER)
+        })
+    }
+
+    /// Waits until a caller may get `reply`, which may be a stored one.
+    pub(crate) async fn confirm_reply(&self, reply: &log::Reply) -> Result<(), RpcError> {
+        if reply.awaits_other_site { self.wait_for_other_site().await } else { Ok(()) }
     }
 
     fn date(&self, body: &Command) -> Option<ProposalDate<'_>> {
@@ -294,6 +324,18 @@ pub(crate) fn reply_body(reply: log::Reply) -> Result<Reply, RpcError> {
         Some(refusal) => Err(decode_refusal(refusal).into()),
         None => reply.body.ok_or_else(unexpected_reply),
     }
+}
+
+/// Whether `body` stores the content that a client writes, or opens an upload for it.
+const fn stores_versions(body: &Command) -> bool {
+    matches!(
+        body,
+        Command::OpenUpload(_)
+            | Command::Publish(_)
+            | Command::PutFile(_)
+            | Command::ChangeFiles(_)
+            | Command::ChangeObjects(_)
+    )
 }
 
 /// The error for a reply whose type does not match the command.

@@ -153,6 +153,14 @@ impl Refusal {
         )
     }
 
+    pub(crate) fn no_other_site() -> Self {
+        let message = "the bucket requires supernodes in two sites to store a file before it is acknowledged, but only \
+                       those of one site answer";
+        Self::new(Kind::Retry, ErrorCode::NotEnoughClusters, message).hint(
+            "see `dbfs status`; an administrator can allow uploads with `dbfs bucket set NAME --cluster-ack async`",
+        )
+    }
+
     pub(crate) fn content_lost(path: &str) -> Self {
         Self::new(Kind::Corrupt, ErrorCode::ContentLost, format!("the content of {path} is lost"))
             .hint(proto::loss::HINT)

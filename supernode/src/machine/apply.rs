@@ -43,7 +43,15 @@ use crate::model::{levels, requests};
 /// Applies `command`.
 /// Errors: SQLite failed, or a newer build has written the command: the member must stop.
 pub(crate) fn apply(at: ApplyContext<'_>, command: log::Command) -> rusqlite::Result<log::Reply> {
-    let log::Command { dedupe, entries_per_user_max, source, buckets_per_user_max, proposed_nanos, body } = command;
+    let log::Command {
+        dedupe,
+        entries_per_user_max,
+        source,
+        buckets_per_user_max,
+        proposed_nanos,
+        other_site_answers,
+        body,
+    } = command;
     let Some(body) = body.as_ref().map(command::of) else {
         return Err(unreadable("the supernodes' log contains a command from a newer build: upgrade this member"));
     };
@@ -62,6 +70,7 @@ pub(crate) fn apply(at: ApplyContext<'_>, command: log::Command) -> rusqlite::Re
         entries_max: entries_per_user_max.unwrap_or(u64::MAX),
         buckets_max: buckets_per_user_max.unwrap_or(at.buckets_max),
         proposed_nanos: proposed_nanos.filter(|_| level >= levels::CHANGE_TIMES),
+        other_site_answers: other_site_answers.filter(|_| level >= levels::SITES),
         ..at
     };
     if let Some((mount, login)) = declared.effects.exempt_holder
@@ -90,7 +99,9 @@ fn apply_body(
     dedupe: Option<log::Dedupe>,
 ) -> rusqlite::Result<log::Reply> {
     let refusing_bucket = Cell::new(None);
-    let at = ApplyContext { refusing_bucket: Some(&refusing_bucket), ..at };
+    let awaits_other_site = Cell::new(false);
+    let at =
+        ApplyContext { refusing_bucket: Some(&refusing_bucket), awaits_other_site: Some(&awaits_other_site), ..at };
     let wall_millis = source.as_ref().map_or(0, |source| source.wall_millis);
     let mut denied = false;
     let run = || -> ApplyResult {
@@ -111,12 +122,17 @@ fn apply_body(
         }
         outcome
     };
+    // The flag is part of the stored reply, so that a retry waits too.
+    let answer = || -> rusqlite::Result<log::Reply> {
+        let outcome = run();
+        Ok(log::Reply { awaits_other_site: outcome.is_ok() && awaits_other_site.get(), ..reply(outcome)? })
+    };
     let reply = match dedupe {
-        None => reply(run())?,
-        Some(dedupe) if dedupe.request_digest.is_empty() => requests::apply_once(at, dedupe, || reply(run()))?,
+        None => answer()?,
+        Some(dedupe) if dedupe.request_digest.is_empty() => requests::apply_once(at, dedupe, answer)?,
         Some(mut dedupe) => {
             let proposed = dedupe.rpc_reply.take();
-            requests::apply_once(at, dedupe, || add_rpc_reply(at, &declared.reply, proposed, reply(run())?))?
+            requests::apply_once(at, dedupe, || add_rpc_reply(at, &declared.reply, proposed, answer()?))?
         }
     };
     review_shares::apply(at, declared.effects.link_review.unwrap_or(Cause { wall_millis, by_key: false }))?;

@@ -42,6 +42,9 @@ impl Machine for NamesMachine {
     }
 
     fn level_of(command: &log::Command) -> FeatureLevel {
+        if command.other_site_answers.is_some() {
+            return levels::SITES;
+        }
         if command.proposed_nanos.is_some() {
             return levels::CHANGE_TIMES;
         }

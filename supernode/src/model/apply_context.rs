@@ -31,6 +31,10 @@ pub(crate) struct ApplyContext<'a> {
     pub(crate) delegations: Option<&'a DelegationWatch>,
     /// Receives the `refusing_bucket` of the reply.
     pub(crate) refusing_bucket: Option<&'a Cell<Option<BucketId>>>,
+    /// See [`log::Command::other_site_answers`].
+    pub(crate) other_site_answers: Option<bool>,
+    /// Receives the `awaits_other_site` of the reply.
+    pub(crate) awaits_other_site: Option<&'a Cell<bool>>,
 }
 
 impl<'a> ApplyContext<'a> {
@@ -44,6 +48,8 @@ impl<'a> ApplyContext<'a> {
             mount: MountContext::default(),
             delegations: None,
             refusing_bucket: None,
+            other_site_answers: None,
+            awaits_other_site: None,
         }
     }
 

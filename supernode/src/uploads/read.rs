@@ -12,8 +12,9 @@ use super::apply::forget::may_be_forgotten;
 use crate::core::refusal::Refusal;
 use crate::model::access::rules;
 use crate::model::access::user::{self, TokenHolder};
+use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
-use crate::model::clusters::{backlog, held};
+use crate::model::clusters::{backlog, held, policy};
 use crate::model::delegations::queries::is_being_recalled;
 use crate::model::error::ApplyError;
 use crate::model::fields::parse_path;
@@ -57,6 +58,13 @@ pub(crate) fn get(connection: &Connection, holder: impl Into<TokenHolder>, id: U
     }
     let awaits_recall = session.state == State::Open && is_being_recalled(connection, &session.path)?;
     Ok(Upload { session, entry, held: held::find(connection, id)?.is_some(), awaits_recall })
+}
+
+/// Whether `id` is a client's upload to a bucket with synchronous replication.
+pub(crate) fn is_synchronous(connection: &Connection, id: UploadId) -> Result<bool, ApplyError> {
+    let Some(session) = session::by_id(connection, id)?.filter(|session| !session.is_move()) else { return Ok(false) };
+    let Some(bucket) = bucket::resolve(connection, &parse_path(&session.path)?)? else { return Ok(false) };
+    Ok(policy::of(connection, bucket.id)?.waits_for_copies())
 }
 
 fn writer_sees_entry(connection: &Connection, session: &UploadSession) -> Result<bool, ApplyError> {

@@ -19,6 +19,7 @@ mod purposes;
 mod replay;
 mod requests;
 mod retries;
+mod sites;
 mod sso;
 mod stores;
 mod support;

@@ -300,8 +300,8 @@ codes! {
     NotEmpty, Conflict, "The directory is not empty, or the bucket still has files, history or trash.",
         "use -r to delete a directory with all its content";
     NotEnoughClusters, Unavailable, "The upload stored nothing, because the bucket uses synchronous replication and \
-        too few clusters are available. `dbfs cluster drain` also fails with this code (exit status 6) if too few \
-        clusters would remain.",
+        too few clusters are available, or only one site's supernodes answer. `dbfs cluster drain` also fails with \
+        this code (exit status 6) if too few clusters would remain.",
         "start or add a cluster, or change --clusters or --cluster-ack with `dbfs bucket set`";
     NotEnoughNodes, Unavailable, "The cluster has too few live nodes with free space for the required \
         copies.", "`dbfs status` shows the nodes; start those that are down, or add some";

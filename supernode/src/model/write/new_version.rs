@@ -14,6 +14,7 @@ use crate::core::publication::{Condition, Publication, Target, check_blind_condi
 use crate::core::quota::Quota;
 use crate::core::refusal::Refusal;
 use crate::model::access::by_key;
+use crate::model::clusters::policy;
 use crate::model::error::ApplyError;
 use crate::model::fields::check_more_entries;
 use crate::model::mounts::lease::Leases;
@@ -91,6 +92,7 @@ impl<'a> Authorized<'a> {
     pub(crate) fn offer<'b>(&'b self, new: NewVersion<'b>) -> Result<Candidate<'a, 'b>, ApplyError> {
         let tables = self.at.tables;
         self.restrictions()?.check(&self.path, new.size_bytes)?;
+        self.check_other_site()?;
         let owner = self.owner()?;
         let reserved_bytes = match new.credit {
             Credit::Reserved(session) if level_of_tables(tables)? < old_levels::SHARING => session.reserved_bytes,
@@ -103,6 +105,22 @@ impl<'a> Authorized<'a> {
             quota: self.quota_for(&owner, Demand { size_bytes: new.size_bytes, reserved_bytes })?,
             entries: owner.entries,
         })
+    }
+
+    /// With synchronous replication, a version must survive the loss of a site. That includes its name and its inline
+    /// content, which only the supernodes have.
+    fn check_other_site(&self) -> Result<(), ApplyError> {
+        let Some(answers) = self.at.other_site_answers else { return Ok(()) };
+        if !policy::of(self.at.tables, self.bucket.id)?.waits_for_copies() {
+            return Ok(());
+        }
+        if !answers {
+            return Err(Refusal::no_other_site().into());
+        }
+        if let Some(awaits) = self.at.awaits_other_site {
+            awaits.set(true);
+        }
+        Ok(())
     }
 }
 

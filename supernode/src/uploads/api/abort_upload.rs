@@ -30,7 +30,7 @@ pub(crate) async fn handle(call: Call, request: wire::AbortUploadRequest) -> Res
         })
         .await?;
     if let Some(ended) = known.filter(|upload| upload.session.state != State::Open) {
-        return Ok(status::upload(ended));
+        return status::upload(context, ended).await;
     }
     let command = log::AbortUpload {
         caller: Some(session.to_log_caller()),
@@ -42,5 +42,5 @@ pub(crate) async fn handle(call: Call, request: wire::AbortUploadRequest) -> Res
     after(SessionEvent::Abort.transition());
     context.sessions.mark_recorded(ours, [id]);
     let upload = context.read_local(move |tables| get(tables, session.holder(tables)?, id)).await?;
-    Ok(status::upload(upload))
+    status::upload(context, upload).await
 }

@@ -50,7 +50,7 @@ async fn read_upload(call: &Call, session: LoginSession, id: UploadId) -> Result
         })
         .await?;
     match found {
-        Ok(upload) => Ok(status::upload(upload)),
+        Ok(upload) => status::upload(context, upload).await,
         // The session may exist only in the leader's memory.
         Err((holder, refusal)) => {
             let unrecorded = context.sessions.find(context.require_leader()?, id);

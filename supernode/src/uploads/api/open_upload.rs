@@ -152,9 +152,11 @@ async fn open_in_memory(
     let upload =
         log::OpenUpload { open_per_user_max: command.open_per_user_max.saturating_sub(of_user), ..command.clone() };
     let (now, entries_max) = (context.now(), context.entries_per_user_max);
+    let other_site_answers = context.other_site_answers();
     let foreseen = context
         .read_lagging(move |tables| {
-            match precheck_upload(ApplyContext::new(tables, now, entries_max), &upload) {
+            let at = ApplyContext { other_site_answers, ..ApplyContext::new(tables, now, entries_max) };
+            match precheck_upload(at, &upload) {
                 // The tables may be stale, so the refusal may be wrong. Propose a command, and let the state machine
                 // decide.
                 Err(ApplyError::Refused(_)) => Ok(None),
@@ -365,7 +367,7 @@ pub(super) async fn read_upload_status(
     id: UploadId,
 ) -> Result<wire::UploadStatus, RpcError> {
     let owner = Caller { id: user, ..Caller::anonymous() };
-    Ok(status::upload(context.read_local(move |tables| read::get(tables, owner, id)).await?))
+    status::upload(context, context.read_local(move |tables| read::get(tables, owner, id)).await?).await
 }
 
 /// Returns the end of the path, which lets an operator who inspects a chunk identify its file.

@@ -1,5 +1,7 @@
 //! Publishes the sealed versions of a cluster: one commit for the batch, one outcome for each version.
 
+use std::collections::BTreeSet;
+
 use common::error::Kind;
 use common::ids::{AttemptId, Epoch, UploadId};
 use common::lifecycle::{SessionEvent, VersionEvent};
@@ -21,6 +23,8 @@ use crate::context::call::Call;
 use crate::context::names_group::unexpected_reply;
 use crate::model::backups::origin;
 use crate::model::clusters::backlog;
+use crate::model::error::ApplyError;
+use crate::uploads::read::is_synchronous;
 
 /// Maximum number of uploads in one request.
 const ITEMS_MAX: usize = 1000;
@@ -53,7 +57,7 @@ pub(crate) async fn handle(call: Call, request: wire::PublishRequest) -> Result<
     if decides {
         trigger_fail_points(before, true, true);
     }
-    let Reply::Outcomes(all) = context.propose(Command::Publish(command), None).await? else {
+    let Reply::Outcomes(mut all) = context.propose(Command::Publish(command), None).await? else {
         return Err(unexpected_reply());
     };
     for (step, outcome) in steps.iter().zip(&all.outcomes) {
@@ -68,6 +72,9 @@ pub(crate) async fn handle(call: Call, request: wire::PublishRequest) -> Result<
     let published = all.outcomes.iter().any(|outcome| outcome.published);
     let refused = all.outcomes.iter().any(|outcome| !outcome.published && !outcome.undecided);
     trigger_fail_points(after, published, refused);
+    if published && context.group.spans_sites() {
+        withhold_unconfirmed(context, &mut all.outcomes).await?;
+    }
     let convert = move |tables: &Connection| {
         let outcomes: rusqlite::Result<_> =
             all.outcomes.into_iter().map(|it| outcome_to_wire(tables, it, &targets)).collect();
@@ -79,6 +86,32 @@ pub(crate) async fn handle(call: Call, request: wire::PublishRequest) -> Result<
         context.copies.backlog_changed.notify_waiters();
     }
     Ok(wire::PublishReply { outcomes, names_mark: context.group.mark() })
+}
+
+/// Reports the published uploads of synchronous buckets as undecided, unless a second site has their publication. The
+/// cluster soon asks again, and the other uploads of the batch are acknowledged meanwhile.
+async fn withhold_unconfirmed(context: &Context, outcomes: &mut [log::PublishOutcome]) -> Result<(), RpcError> {
+    let published = Vec::from_iter(outcomes.iter().filter(|it| it.published).map(|it| it.upload_id));
+    let query = move |tables: &Connection| -> Result<BTreeSet<u64>, ApplyError> {
+        let mut synchronous = BTreeSet::new();
+        for id in published {
+            if is_synchronous(tables, UploadId::new(id))? {
+                synchronous.insert(id);
+            }
+        }
+        Ok(synchronous)
+    };
+    let synchronous = context.read_local(query).await?;
+    if synchronous.is_empty() || context.wait_for_other_site().await.is_ok() {
+        return Ok(());
+    }
+    for outcome in outcomes.iter_mut().filter(|it| synchronous.contains(&it.upload_id)) {
+        outcome.published = false;
+        outcome.undecided = true;
+        outcome.refused_code = ErrorCode::Replicating.into();
+        outcome.refused_message = "the upload waits for a supernode in another site".to_owned();
+    }
+    Ok(())
 }
 
 /// Creates a span for each item, in the trace of the client's seal request.

@@ -28,7 +28,11 @@ pub(crate) async fn handle(call: Call, request: wire::PutFilesRequest) -> Result
     let (bytes_max, copies) = (context.inline_file_bytes_max(), context.group.copies());
     let put = |file: wire::FilePut| async move {
         let call = call.of_item(&file.request_id);
-        let (status, refusal) = batch::split_outcome(put(&call, session, file, (bytes_max, copies)).await)?;
+        let (status, refusal) = match put(&call, session, file, (bytes_max, copies)).await {
+            // This refusal is transient, but must not fail the files of other buckets.
+            Err(error) if error.code == ErrorCode::NotEnoughClusters => (None, Some(error.into())),
+            result => batch::split_outcome(result)?,
+        };
         Ok::<_, RpcError>(wire::PutOutcome { status, refusal })
     };
     let outcomes = context.group.together(try_join_all(request.files.into_iter().map(put))).await?;

@@ -2,6 +2,7 @@
 
 use common::ids::{UploadId, VersionId};
 use common::lifecycle::Session;
+use proto::buckets::v1::BucketConfig;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
@@ -110,4 +111,30 @@ fn file_beyond_the_inline_limits_is_refused_as_not_inline() {
     let more = bench.put_command("ada", "/ada/g", b"");
     assert_eq!(put(&mut bench, &log::PutFile { inline_bytes_max: 4, ..more }), "ok");
     bench.check_accounts();
+}
+
+#[test]
+fn synchronous_bucket_takes_new_versions_only_while_another_site_answers() {
+    let mut bench = TestGroup::new();
+    bench.register("beta", [0xb2; 16]).unwrap();
+    bench.set_bucket(BucketConfig { clusters: Some(2), cluster_sync: Some(true), ..BucketConfig::default() });
+    let apply = |bench: &mut TestGroup, body: Command, other_site_answers| {
+        let reply = bench.apply(log::Command { body: Some(body), other_site_answers, ..log::Command::default() });
+        reply.refusal.map_or(Ok(reply.awaits_other_site), |refusal| Err(refusal.code))
+    };
+    let file = Command::PutFile(bench.put_command("ada", "/ada/f", b"content"));
+    assert_eq!(apply(&mut bench, file.clone(), Some(false)), Err("E_NOT_ENOUGH_CLUSTERS".to_owned()));
+    assert_eq!(apply(&mut bench, file.clone(), Some(true)), Ok(true));
+    assert!(apply(&mut bench, file, Some(false)).is_ok(), "a retry must not learn that nothing was stored");
+
+    let in_one_site = Command::PutFile(bench.put_command("ada", "/ada/g", b"content"));
+    assert_eq!(apply(&mut bench, in_one_site, None), Ok(false));
+    let asynchronous = Command::PutFile(bench.put_command("bob", "/bob/f", b"content"));
+    assert_eq!(apply(&mut bench, asynchronous, Some(false)), Ok(false));
+
+    let body = Command::PutFile(bench.put_command("ada", "/ada/h", b"content"));
+    let keyed = bench.keyed("ada", [7; 16], body);
+    for answers in [true, false] {
+        assert!(bench.apply(log::Command { other_site_answers: Some(answers), ..keyed.clone() }).awaits_other_site);
+    }
 }

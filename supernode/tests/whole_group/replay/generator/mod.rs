@@ -192,6 +192,7 @@ impl Generator {
                 buckets_per_user_max: draw.maybe(5, || 1),
                 source: draw.source(),
                 proposed_nanos: (draw.member.level >= 22).then(|| 1 + draw.below(1 << 40).cast_signed()),
+                other_site_answers: (draw.member.level >= 22 && draw.chance(30)).then(|| draw.chance(80)),
             };
             if level_of(&names_machine(), &command) <= level_max {
                 return command;
