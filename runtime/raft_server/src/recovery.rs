@@ -14,7 +14,8 @@ pub const IDS_SKIPPED_TO: Counter = Counter("ids_skipped_to");
 pub const DIVERGENCE: Counter = Counter("divergence");
 /// 1 until an administrator confirms a rebuild. Until then, data that the rebuilt tables do not list is kept.
 const UNCONFIRMED: Counter = Counter("recovery_unconfirmed");
-/// 1 after a restore or a divergence, until an administrator confirms it. Until then, no space is reclaimed.
+/// 1 after a restore, a divergence or any rebuild of supernodes with several clusters, until an administrator confirms
+/// it. Until then, no space is reclaimed.
 const RECLAIM_PAUSED: Counter = Counter("reclaim_paused");
 
 /// Records the rebuild, and raises the counters in `ids` above every value that the lost history may have used.

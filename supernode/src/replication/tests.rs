@@ -6,13 +6,17 @@ use std::collections::BTreeSet;
 
 use common::ids::{UploadId, VersionId};
 use common::random::Random;
+use prost::Message;
+use proto::backup::v1::StoredVersion;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_replication::Change;
 use proto::names_log::v1::command::Body as Command;
 use proto::objects::v1::Write;
 use raft_server::row;
 
+use crate::backups::adopt::tests::rebuild;
 use crate::machine::fixture::{ALPHA, KEEP_MILLIS, TestGroup};
+use crate::model::backups::{origin, staged};
 use crate::model::clusters::backlog::{self, Position, TaskKind};
 use crate::model::clusters::cluster::{self, ClusterNumber};
 use crate::model::clusters::reconcile::{Reconciler, StoredFile};
@@ -318,6 +322,28 @@ fn retirement_aborts_a_held_upload_and_releases_its_copy() {
     assert_eq!(world.group.retire("root", "alpha"), "ok");
     world.check();
     assert!(world.stored.is_empty());
+}
+
+#[test]
+fn copy_of_a_held_upload_is_recoverable_after_a_rebuild_and_the_retirement_of_its_source() {
+    let mut world = World::new(TestGroup::new(), 2);
+    world.set_policy(2, true);
+    let upload = world.upload(0, "/ada/file").unwrap();
+    world.publish(&upload);
+    world.settle(2);
+    let (cluster, copy) = world.stored.pop_first().unwrap();
+    let stored = StoredVersion {
+        id: copy.get(),
+        published: true,
+        digest: upload.1.items[0].digest.clone(),
+        origin: origin::of_upload(&world.group.tables, copy.upload()).unwrap().encode_to_vec().into(),
+        ..StoredVersion::default()
+    };
+    rebuild(&world.group, false);
+    assert_eq!(world.group.retire("root", "alpha"), "ok");
+    assert_eq!(["outbox", "held_uploads"].map(|table| world.group.count(table)), [0, 0]);
+    assert!(staged::is_recoverable(&world.group.tables, cluster, &stored).unwrap());
+    assert!(raft_server::recovery::is_reclaim_paused(&world.group.tables).unwrap());
 }
 
 #[test]

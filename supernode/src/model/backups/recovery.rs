@@ -13,7 +13,7 @@ use crate::model::backups::origin;
 use crate::model::buckets::kv_store;
 use crate::model::changes::feed;
 use crate::model::clusters::cluster::{self, ClusterNumber};
-use crate::model::clusters::{location, scan};
+use crate::model::clusters::{held, location, scan};
 use crate::model::counter::{
     self, AUDIT, BUCKET, LOCATIONS_IN_DOUBT, REVOCATION, SIGNING_KEY, TRASH, UPLOAD, UPLOADS_CLOSED, UPLOADS_IN_DOUBT,
     USER,
@@ -48,6 +48,9 @@ pub(crate) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
     if raft_server::recovery::is_unconfirmed(tables)? {
         in_doubt = in_doubt.min(UPLOADS_IN_DOUBT.get(tables)?);
     }
+    // The lost history may have published and acknowledged a held upload, and its copies may be all that is left of it.
+    // The confirmation adopts them (P6).
+    held::forget_all(tables)?;
     UPLOADS_IN_DOUBT.set(tables, abort_open_uploads(tables, at.now)?.into_iter().fold(in_doubt, u64::min))?;
     counter::SNAPSHOTS_IN_DOUBT.set(tables, counter::SNAPSHOT.get(tables)?)?;
     row::execute(tables, "DELETE FROM adoptions WHERE stored_as >= 0", [])?;
@@ -59,6 +62,11 @@ pub(crate) fn start_timeline(tables: &Connection, at: &RebuildContext) -> rusqli
     lost::close(tables, u64::MAX, at.now)?;
     lost::add(tables, UPLOAD.get(tables)? + 1, first, at.now)?;
     raft_server::recovery::begin(tables, at, &IDS)?;
+    // Likewise, a cluster may have sealed the last copy of a file without learning of its publication. These tables
+    // refuse that upload, and the cluster keeps it for the confirmation only while it reclaims nothing.
+    if cluster::all(tables)?.iter().filter(|known| !known.retired).count() > 1 {
+        raft_server::recovery::pause_reclaim(tables)?;
+    }
     realign_clusters(tables, first)?;
     // Only `adopt_copy` needs this index. Confirming the rebuild drops the index, so that it does not slow down later
     // publications.

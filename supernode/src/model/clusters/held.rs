@@ -44,6 +44,17 @@ pub(crate) fn discard(tables: &Connection, upload: UploadId) -> rusqlite::Result
     copies.try_for_each(|copy| location::release(tables, copy))
 }
 
+/// Deletes the rows of all held uploads, and releases none of their copies.
+pub(crate) fn forget_all(tables: &Connection) -> rusqlite::Result<()> {
+    loop {
+        let page = all(tables)?;
+        if page.is_empty() {
+            return Ok(());
+        }
+        page.into_iter().try_for_each(|upload| take(tables, upload).map(drop))?;
+    }
+}
+
 /// Deletes all rows of `upload` if it is held, and returns its locations.
 fn take(tables: &Connection, upload: UploadId) -> rusqlite::Result<Vec<Location>> {
     let Some(held) = find(tables, upload)? else {
