@@ -25,19 +25,31 @@ pub(crate) struct MetadataService(pub Arc<Cluster>);
 
 server::calls! { ClusterMetadata for MetadataService(Cluster) {
     ask(ClusterRequest) -> ClusterReply = |cluster, request| {
-        let is_supernode = Peer::of(&request).is_some_and(|peer| peer.has_role(&Role::Supernode));
-        let handler = |request| answer(Arc::clone(cluster), is_supernode, request);
+        let peer = Peer::of(&request).filter(|peer| peer.was_certified_as(&Role::Supernode));
+        let caller = peer.map(|peer| if peer.is_revoked() { Caller::RetiredSupernode } else { Caller::Supernode });
+        let handler = |request| answer(Arc::clone(cluster), caller, request);
         cluster.dispatcher.serve(&cluster.requests, "ClusterMetadata", request, handler)
     };
 }}
 
-async fn answer(cluster: Arc<Cluster>, is_supernode: bool, request: ClusterRequest) -> Result<ClusterReply, RpcError> {
-    if !is_supernode {
-        return Err(RpcError::new(Kind::Denied, ErrorCode::Certificate, "only supernodes may call this"));
-    }
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Caller {
+    Supernode,
+    /// It may ask only for the timelines, from which the supernodes of a lost site learn that they must stop (P7).
+    RetiredSupernode,
+}
+
+async fn answer(
+    cluster: Arc<Cluster>,
+    caller: Option<Caller>,
+    request: ClusterRequest,
+) -> Result<ClusterReply, RpcError> {
     let is_addressed = request.cluster_id.as_ref() == cluster.cluster_id().bytes();
-    if is_addressed && matches!(request.question, Some(Question::Timelines(_))) {
+    if caller.is_some() && is_addressed && matches!(request.question, Some(Question::Timelines(_))) {
         return Ok(ClusterReply { timelines: Some(cluster.timelines().await?), ..ClusterReply::default() });
+    }
+    if caller != Some(Caller::Supernode) {
+        return Err(RpcError::new(Kind::Denied, ErrorCode::Certificate, "only supernodes may call this"));
     }
     let (leadership, overview) = (cluster.require_leadership()?, cluster.overview.current().await?);
     if !is_addressed
