@@ -149,8 +149,8 @@ pub enum Selection {
     Unreadable,
     /// The same, but the clusters are asked about all content now. Fails if one of them does not answer.
     UnreadableNow,
-    /// Content of which only this cluster has an intact copy.
-    OnlyIn(String),
+    /// Content of which only these clusters have an intact copy.
+    OnlyIn(Vec<String>),
     /// Content that waits for a copy in another cluster, or is lost.
     Behind,
     /// Up to 10,000 stored versions, such as those of a damage report.
@@ -201,7 +201,11 @@ impl Losses<'_> {
         let selection = Some(match selection {
             Selection::Unreadable => WireSelection::Unreadable(false),
             Selection::UnreadableNow => WireSelection::Unreadable(true),
-            Selection::OnlyIn(cluster) => WireSelection::OnlyIn(cluster),
+            Selection::OnlyIn(names) => match names.as_slice() {
+                // Release 0.4.0 knows only this form.
+                [name] => WireSelection::OnlyIn(name.clone()),
+                _ => WireSelection::OnlyAmong(wire::ClusterNames { names }),
+            },
             Selection::Behind => WireSelection::Behind(true),
             Selection::Stored(ids) => {
                 WireSelection::Blobs(wire::Blobs { ids: ids.iter().map(|id| id.get()).collect() })

@@ -49,7 +49,8 @@ fn describe_missing_leader(report: &Report) -> String {
     let silent = list(silent.iter().map(|member| format!("{} at {}", member.name, member.control)));
     format!(
         "the group of supernodes has no leader that this client can reach, and there is no answer from {silent}: \
-         either a majority is down, or this client is cut off together with a minority"
+         either a majority is down, or this client is cut off together with a minority. If the majority is permanently \
+         lost, run `dbfs node recover` on a machine with a surviving supernode"
     )
 }
 

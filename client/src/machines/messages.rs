@@ -219,12 +219,16 @@ pub struct Machine {
     /// The roles that its invitation has granted.
     #[schema(value_type = Vec<String>)]
     pub roles: Vec<ServerRole>,
+    /// The cluster that its invitation has named. Empty if it has none, or the supernodes run release 0.4.0.
+    #[serde(skip)]
+    pub cluster: String,
     /// The servers that it is meant to run.
     pub processes: Vec<ProcessInfo>,
 }
 
 impl Machine {
-    pub(crate) fn gateway_name(&self) -> String {
+    /// The name of its gateway, if it runs one.
+    pub fn gateway_name(&self) -> String {
         format!("{}-gateway", self.name)
     }
 }
@@ -285,6 +289,7 @@ impl From<MachineStatus> for Machine {
         Self {
             name: wire.name,
             address: wire.address,
+            cluster: wire.cluster,
             roles: wire.roles.into_iter().filter_map(ServerRole::from_wire).collect(),
             processes: wire.processes.into_iter().filter_map(process).collect(),
         }

@@ -20,7 +20,8 @@ pub(crate) fn read(tables: &Connection, is_admin: bool) -> rusqlite::Result<Vec<
             process.location.clear();
             process.problem.clear();
         }
-        MachineStatus { name: machine.name, address, roles: machine.record.0.roles, processes, notices }
+        let log::MachineRecord { roles, cluster, .. } = machine.record.0;
+        MachineStatus { name: machine.name, address, roles, cluster, processes, notices }
     };
     Ok(machines(tables)?.into_iter().map(describe).collect())
 }

@@ -22,8 +22,8 @@ pub enum Verb {
     Links,
     /// Moves all files out of a cluster, so that it can be retired without loss (admin)
     Drain(DrainArgs),
-    /// Retires a lost or drained cluster permanently (admin). Replicated files get new copies; files stored only in
-    /// this cluster are named first, and are then lost
+    /// Retires lost or drained clusters permanently, with their lost machines (admin). Replicated files get new copies;
+    /// files stored only in these clusters are named first, and are then lost
     Retire(RetireArgs),
     /// Makes a member a voter, replacing an automatically chosen voter (admin)
     AddVoter(MemberArgs),

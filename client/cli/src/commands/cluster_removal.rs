@@ -7,12 +7,14 @@ use client::Client;
 use client::losses::{Reference, Selection};
 use client::names::{ClusterState, Report};
 use client::replication::ReplicationStatus;
+use proto::backup::v1::ReconcileRequest;
 use proto::error::ErrorCode;
 use serde_json::json;
 
 use crate::commands::losses::{self, Preview};
+use crate::commands::next_step::{self, POLL_PERIOD, SILENCE_MIN};
 use crate::commands::preflight::{self, print_planned};
-use crate::commands::replication;
+use crate::commands::{lost_machines, replication};
 use crate::context::Context;
 use crate::output::console::Console;
 use crate::output::failure::Failure;
@@ -42,8 +44,12 @@ pub struct DrainArgs {
 
 #[derive(Clone, Debug, clap::Args)]
 pub struct RetireArgs {
-    /// The cluster's name, as `dbfs status` shows it
-    name: String,
+    /// The names of the clusters, as `dbfs status` shows them
+    #[arg(value_name = "NAME", required_unless_present = "site")]
+    names: Vec<String>,
+    /// Retire all clusters of this site
+    #[arg(long, value_name = "SITE", conflicts_with = "names", value_parser = preflight::parse_name)]
+    site: Option<String>,
     /// Retire the cluster although an S3 tier may still hold files that a restore of the cluster would save
     #[arg(long)]
     discard_tiered: bool,
@@ -87,7 +93,7 @@ fn is_blocked(status: &ReplicationStatus) -> bool {
     !status.scanning && status.files_blocking_drain >= status.files_to_drain.clamp(1, BLOCKING_COUNTED_MAX)
 }
 
-/// What only the cluster stores.
+/// What only the clusters store.
 #[derive(Default)]
 struct Loss {
     preview: Preview,
@@ -99,55 +105,151 @@ struct Loss {
 }
 
 pub(super) async fn retire(context: &Context, args: RetireArgs) -> Result<(), Failure> {
-    let RetireArgs { name, discard_tiered, dry_run } = args;
+    let RetireArgs { discard_tiered, dry_run, .. } = args;
     let (console, client) = (&context.console, &context.connection(None).await?.client);
     preflight::require_admin(client).await?;
-    let report = client.monitoring().report().await?;
-    let is_drained = report.replication.as_ref().is_some_and(|status| status.is_drained(&name));
-    let cluster = report.clusters.iter().find(|cluster| cluster.name == name);
-    if cluster.is_none() && (dry_run || (console.can_ask() && !context.options.yes)) {
-        return Err(Failure::of(ErrorCode::ClusterNotFound, format!("there is no cluster {name:?}, or it is retired")));
+    let report = wait_until_certain(context, client, &args).await?;
+    let names = select(&report, &args)?;
+    let active = Vec::from_iter(report.clusters.iter().filter(|cluster| names.contains(&cluster.name.as_str())));
+    let mut stopped = names.clone();
+    stopped.retain(|name| !active.iter().any(|cluster| cluster.name == *name && is_running(cluster)));
+    let machines = lost_machines::find(&report, &stopped);
+    let subject = describe_clusters(&names);
+    if active.is_empty() && machines.is_empty() && (dry_run || (console.can_ask() && !context.options.yes)) {
+        return Err(Failure::of(ErrorCode::ClusterNotFound, format!("{subject}: already retired")));
     }
-    if !is_drained && cluster.is_some_and(is_running) {
-        let failure = Failure::of(ErrorCode::ClusterAlive, format!("cluster {name} still reports and is not drained"));
-        return Err(failure.hint(format!(
-            "move its files first: `dbfs cluster drain {name} --wait`; if it is lost, stop all its nodes"
-        )));
-    }
-    let loss = if is_drained || cluster.is_none() {
-        Loss::default()
-    } else {
-        find_loss(console, client, &name, dry_run).await?
-    };
-    let effect = describe_loss(&loss, &report);
+    let lost = Vec::from_iter(active.iter().filter(|it| !is_drained(&report, it)).map(|it| it.name.clone()));
+    let loss = Box::pin(find_loss(console, client, &report, lost, dry_run)).await?;
+    let machine_names = Vec::from_iter(machines.iter().map(|machine| machine.name.as_str()));
+    let effect = describe_loss(&loss, &report, &machine_names);
     if dry_run {
         let planned = json!({
-            "path": name, "dry_run": true, "lost_files": loss.preview.files,
+            "path": names.join(","), "dry_run": true, "lost_files": loss.preview.files,
             "lost_bytes": loss.preview.bytes, "tiered_files": loss.tiered.values().sum::<u64>(), "files": loss.files,
-            "stores": loss.stores,
+            "stores": loss.stores, "machines": machine_names,
         });
-        return console
-            .answer(&planned, || human::plain(&format!("would retire cluster {name} permanently. {effect}")));
+        return console.answer(&planned, || human::plain(&format!("would retire {subject} permanently. {effect}")));
     }
     if may_be_tiered(&loss, &report) && !discard_tiered {
-        let failure = Failure::of(ErrorCode::TierHoldsFiles, format!("cluster {name} was not retired. {effect}"));
+        let failure = Failure::of(ErrorCode::TierHoldsFiles, format!("did not retire {subject}. {effect}"));
         return Err(failure.hint("restore the cluster, or give up these files with --discard-tiered"));
     }
-    context.confirm(format!("Retire cluster {} permanently? {effect}", console.name(&name))).await?;
-    client.clusters().retire(&name).await?;
+    context.confirm(human::plain(&format!("Retire {subject} permanently? {effect}"))).await?;
+    for name in &names {
+        client.clusters().retire(name).await?;
+    }
     if loss.preview.files > 0 {
         console.note(&format!("{} lost: `dbfs heal status --files` names them", loss.preview.summary()));
     }
-    console.answer(&json!({ "retired": name }), || format!("cluster {} is retired", console.name_out(&name)))
+    if !machines.is_empty() {
+        // A machine may have returned while the question was open.
+        let current = Box::new(client.monitoring().report().await?);
+        let mut still_lost = lost_machines::find(&current, &stopped);
+        still_lost.retain(|machine| machine_names.contains(&machine.name.as_str()));
+        let repeat = format!("run `dbfs cluster retire {}` again to retire the machines", names.join(" "));
+        lost_machines::retire(context, client, &current, &still_lost).await.map_err(|failure| failure.hint(repeat))?;
+    }
+    let verb = if names.len() == 1 { "is" } else { "are" };
+    console.answer(&json!({ "retired": names.join(",") }), || human::plain(&format!("{subject} {verb} retired")))?;
+    console.flush()?;
+    Box::pin(next_step::print_after_retirement(console, client)).await;
+    Ok(())
+}
+
+fn describe_clusters(names: &[&str]) -> String {
+    format!("{} {}", if names.len() == 1 { "cluster" } else { "clusters" }, names.join(", "))
+}
+
+/// The names of the selected clusters. Some may be retired already.
+fn select<'a>(report: &'a Report, args: &'a RetireArgs) -> Result<Vec<&'a str>, Failure> {
+    if let Some(site) = &args.site {
+        let clusters = report.clusters.iter().filter(|cluster| cluster.site == *site);
+        let names = Vec::from_iter(clusters.map(|cluster| cluster.name.as_str()));
+        let unknown = || Failure::of(ErrorCode::ClusterNotFound, format!("no cluster has the site {site:?}"));
+        return if names.is_empty() { Err(unknown()) } else { Ok(names) };
+    }
+    let mut names = Vec::new();
+    for name in &args.names {
+        if !report.retired_clusters.contains(name) && report.clusters.iter().all(|cluster| cluster.name != *name) {
+            return Err(Failure::of(ErrorCode::ClusterNotFound, format!("there is no cluster {name:?}")));
+        }
+        if !names.contains(&name.as_str()) {
+            names.push(name.as_str());
+        }
+    }
+    Ok(names)
+}
+
+/// Returns the status once the selected clusters have been silent for so long that they, and each of their machines,
+/// would have been heard if they ran. Fails if one of them runs and is not drained.
+async fn wait_until_certain(context: &Context, client: &Client, args: &RetireArgs) -> Result<Box<Report>, Failure> {
+    let clock = &context.seams.clock;
+    let began = clock.now();
+    loop {
+        let report = Box::new(client.monitoring().report().await?);
+        let names = select(&report, args)?;
+        let mut is_certain = true;
+        for cluster in &report.clusters {
+            let name = cluster.name.as_str();
+            if !names.contains(&name) || is_drained(&report, cluster) {
+                continue;
+            }
+            if is_running(cluster) {
+                let message = format!("cluster {name} still reports and is not drained");
+                return Err(Failure::of(ErrorCode::ClusterAlive, message).hint(format!(
+                    "move its files first: `dbfs cluster drain {name} --wait`; if it is lost, stop all its nodes"
+                )));
+            }
+            is_certain &= cluster.report_age.is_some_and(|age| age >= SILENCE_MIN || report.machines.is_empty());
+        }
+        if is_certain || clock.now().since(began) >= SILENCE_MIN {
+            return Ok(report);
+        }
+        clock.sleep(POLL_PERIOD).await;
+    }
+}
+
+fn is_drained(report: &Report, cluster: &ClusterState) -> bool {
+    report.replication.as_ref().is_some_and(|status| status.is_drained(&cluster.name))
 }
 
 fn is_running(cluster: &ClusterState) -> bool {
     cluster.accepts_files || cluster.report_age.is_some_and(|age| age < RUNNING_REPORT_AGE_MAX)
 }
 
-/// Counts and names the files that only the cluster `name` stores. A dry run prints all of them.
-async fn find_loss(console: &Console, client: &Client, name: &str, dry_run: bool) -> Result<Loss, Failure> {
-    let (mut loss, mut listing) = (Loss::default(), client.losses().references(Selection::OnlyIn(name.to_owned())));
+fn is_unconfirmed(report: &Report) -> bool {
+    report.backup.as_ref().is_some_and(|backup| !backup.unconfirmed.is_empty())
+}
+
+/// Has the supernodes record the copies in the reporting clusters that a rebuild has made them forget. This is the
+/// first step of `dbfs backup report`, and releases nothing.
+async fn record_forgotten_copies(client: &Client, report: &Report, lost: &[String]) -> Result<(), Failure> {
+    for cluster in &report.clusters {
+        let reports = cluster.report_age.is_some_and(|age| age < SILENCE_MIN) && !lost.contains(&cluster.name);
+        let mut next = reports.then(|| ReconcileRequest { cluster: cluster.name.clone(), ..Default::default() });
+        while let Some(request) = next {
+            next = client.backups().reconcile(request).await?.next;
+        }
+    }
+    Ok(())
+}
+
+/// Counts and names the files that only the clusters `lost` store. A dry run prints all of them.
+async fn find_loss(
+    console: &Console,
+    client: &Client,
+    report: &Report,
+    lost: Vec<String>,
+    dry_run: bool,
+) -> Result<Loss, Failure> {
+    let mut loss = Loss::default();
+    if lost.is_empty() {
+        return Ok(loss);
+    }
+    if is_unconfirmed(report) {
+        record_forgotten_copies(client, report, &lost).await?;
+    }
+    let mut listing = client.losses().references(Selection::OnlyIn(lost.clone()));
     while let Some(page) = listing.next_page().await? {
         for reference in page {
             loss.preview.add(console, &reference, dry_run);
@@ -161,7 +263,8 @@ async fn find_loss(console: &Console, client: &Client, name: &str, dry_run: bool
             }
         }
     }
-    loss.stores = client.stores().list().await?.into_iter().filter(|it| it.cluster == name).map(|it| it.name).collect();
+    let stores = client.stores().list().await?;
+    loss.stores = stores.into_iter().filter(|store| lost.contains(&store.cluster)).map(|store| store.name).collect();
     Ok(loss)
 }
 
@@ -171,11 +274,22 @@ fn may_be_tiered(loss: &Loss, report: &Report) -> bool {
     !loss.tiered.is_empty() || is_recalling
 }
 
-fn describe_loss(loss: &Loss, report: &Report) -> String {
+fn describe_loss(loss: &Loss, report: &Report, machines: &[&str]) -> String {
     let mut sentences = vec![match loss.preview.files {
         0 => "No file is affected.".to_owned(),
         _ => format!("{} will be lost, because no other cluster has a copy.", loss.preview.summary()),
     }];
+    if is_unconfirmed(report) {
+        sentences.push(
+            "A recovery is unconfirmed, so this omits the files that the supernodes have forgotten: `dbfs backup \
+             confirm` recovers only those that another cluster stores."
+                .to_owned(),
+        );
+    }
+    if !machines.is_empty() {
+        let machines = machines.join(", ");
+        sentences.push(format!("These silent machines are retired too, and their keys are revoked: {machines}."));
+    }
     if !loss.stores.is_empty() {
         sentences.push(format!("These key-value stores will be lost: {}.", loss.stores.join(", ")));
     }

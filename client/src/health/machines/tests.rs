@@ -16,7 +16,7 @@ pub(crate) fn report(layout: &str, voters: u32) -> Report {
         let (host, disk) = word.split_at(1);
         if report.machines.iter().all(|machine| machine.name != host) {
             let roles = vec![ServerRole::Supernode, ServerRole::Chunkserver, ServerRole::Gateway];
-            report.machines.push(Machine { name: host.into(), address: host.into(), roles, processes: Vec::new() });
+            report.machines.push(Machine { name: host.into(), address: host.into(), roles, ..Machine::default() });
             let name = format!("{host}-gateway");
             report.gateways.push(proto::gateway::v1::GatewayStatus { name, live: true, ..Default::default() }.into());
         }

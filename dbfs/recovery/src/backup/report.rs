@@ -2,7 +2,7 @@
 //!
 //! Invariant (P14): without `--force` or `--discard`, a confirmation deletes no file that `dbfs salvage` could return.
 
-use cli::commands::losses;
+use cli::commands::{losses, next_step};
 use cli::context::Context;
 use cli::output::console::Console;
 use cli::output::failure::Failure;
@@ -150,7 +150,12 @@ pub(super) async fn confirm(context: &Context, args: ConfirmArgs) -> Result<(), 
     console.answer(&json, || match (findings.recoverable.is_empty() || discard, dry_run) {
         (false, false) => format!("{verb}: recovered {}", recoverable::amount(&findings.recoverable)),
         _ => format!("{verb}: {}", findings.summary()),
-    })
+    })?;
+    if !dry_run {
+        console.flush()?;
+        Box::pin(next_step::print_after_confirmation(console, client)).await;
+    }
+    Ok(())
 }
 
 /// Runs the steps of a confirmation. Returns the files that got their names back.
@@ -184,7 +189,16 @@ async fn apply(console: &Console, client: &Client, args: ConfirmArgs) -> Result<
     }
 }
 
+/// Every cluster must answer, so this names those that the command will wait for.
 async fn examine(context: &Context, client: &Client) -> Result<Findings, Failure> {
+    let advice = next_step::advise_on_silent_clusters(&client.monitoring().status().await?);
+    let Some(advice) = advice else { return Box::pin(collect_findings(context, client)).await };
+    context.console.message(&format!("waiting: {advice}"));
+    let findings = Box::pin(collect_findings(context, client)).await;
+    findings.map_err(|failure| if failure.retryable { failure.hint(advice) } else { failure })
+}
+
+async fn collect_findings(context: &Context, client: &Client) -> Result<Findings, Failure> {
     let mut tally = Tally::default();
     reconcile(client, ReconcileRequest::default(), &mut tally).await?;
     reconcile(client, ReconcileRequest { strays: true, ..Default::default() }, &mut tally).await?;

@@ -29,14 +29,19 @@ use crate::model::versions::version;
 
 /// Limit on the blobs that a request may name.
 const BLOBS_MAX: usize = 10_000;
+/// Limit on the clusters that a request may name.
+const CLUSTERS_MAX: usize = 1000;
 /// A page ends once its references take this many bytes.
 const REPLY_BYTES_MAX: usize = 512 << 10;
 
 #[derive(Clone)]
 enum Filter {
     Recorded,
-    /// The other clusters that are not retired, and the cluster itself.
-    OnlyIn(Vec<ClusterNumber>, ClusterNumber),
+    OnlyIn {
+        named: Vec<ClusterNumber>,
+        /// The other clusters that are not retired.
+        others: Vec<ClusterNumber>,
+    },
     Behind {
         with_lost: bool,
     },
@@ -63,25 +68,34 @@ pub(crate) async fn handle(
             (Filter::Recorded, incomplete_because)
         }
         Some(Selection::Unreadable(false)) => (Filter::Recorded, Vec::new()),
-        Some(Selection::OnlyIn(name)) => {
-            let find = move |tables: &Connection| {
-                let own = cluster::by_name(tables, &name)?.ok_or_else(|| Refusal::no_cluster(&name))?.number;
-                let active = condition::all(tables)?.into_iter().map(|one| one.number);
-                Ok(Filter::OnlyIn(active.filter(|number| *number != own).collect(), own))
-            };
-            (call.read(find).await?, Vec::new())
+        Some(Selection::OnlyIn(name)) => (only_in(&call, vec![name]).await?, Vec::new()),
+        Some(Selection::OnlyAmong(clusters)) if clusters.names.len() <= CLUSTERS_MAX => {
+            (only_in(&call, clusters.names).await?, Vec::new())
         }
         Some(Selection::Behind(with_lost)) => (Filter::Behind { with_lost }, Vec::new()),
         Some(Selection::Blobs(blobs)) if blobs.ids.len() <= BLOBS_MAX => {
             (Filter::Blobs(blobs.ids.into_iter().collect()), Vec::new())
         }
-        Some(Selection::Blobs(_)) | None => {
+        Some(Selection::Blobs(_) | Selection::OnlyAmong(_)) | None => {
             return Err(Refusal::invalid(ErrorCode::Invalid, "the selection is unknown or too large").into());
         }
     };
     let now = context.now();
     let reply = call.scan(move |tables| Ok(list(tables, &filter, &after, now)?)).await?;
     Ok(wire::ListReferencesReply { incomplete_because, ..reply })
+}
+
+async fn only_in(call: &Call, names: Vec<String>) -> Result<Filter, RpcError> {
+    let find = move |tables: &Connection| {
+        let mut named = Vec::new();
+        for name in &names {
+            named.push(cluster::by_name(tables, name)?.ok_or_else(|| Refusal::no_cluster(name))?.number);
+        }
+        let active = condition::all(tables)?.into_iter().map(|one| one.number);
+        let others = active.filter(|number| !named.contains(number)).collect();
+        Ok(Filter::OnlyIn { named, others })
+    };
+    call.read(find).await
 }
 
 /// Asks the clusters about the blobs of the page, and records their answers. Returns why those may be incomplete.
@@ -97,8 +111,8 @@ impl Filter {
     fn selects(&self, tables: &Connection, blob: VersionId) -> rusqlite::Result<bool> {
         Ok(match self {
             Self::Recorded => loss::of_blob(tables, blob)?.is_some(),
-            Self::OnlyIn(others, own) => StoredFile::find(tables, blob)?.is_some_and(|file| {
-                file.locations.iter().any(|location| location.cluster == *own)
+            Self::OnlyIn { named, others } => StoredFile::find(tables, blob)?.is_some_and(|file| {
+                file.locations.iter().any(|location| named.contains(&location.cluster))
                     && file.locations.iter().all(|location| location.damaged || !others.contains(&location.cluster))
             }),
             Self::Behind { with_lost } => {

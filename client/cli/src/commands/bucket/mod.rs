@@ -27,8 +27,8 @@ pub enum Verb {
     /// Lists all buckets (admin), or those that you can access
     #[command(visible_alias = "ls")]
     List,
-    /// Changes a bucket (admin; the owner may change its versioning, trash, links, public, snapshots and changes)
-    Set(ConfigureArgs),
+    /// Changes buckets (admin; the owner may change its versioning, trash, links, public, snapshots and changes)
+    Set(SetArgs),
     /// Deletes a bucket and its grants (owner or admin)
     Delete(deletion::Args),
 }
@@ -40,6 +40,15 @@ pub struct ConfigureArgs {
     /// Print what would be done
     #[arg(short = 'n', long)]
     dry_run: bool,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub struct SetArgs {
+    #[command(flatten)]
+    first: ConfigureArgs,
+    /// Further buckets that get the same settings
+    #[arg(value_name = "MORE")]
+    others: Vec<String>,
 }
 
 pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
@@ -54,10 +63,10 @@ pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
             configure(context, client, &args, ConfigureMode::Create).await
         }
         Verb::List => list(context, client).await,
-        Verb::Set(args) if args.bucket.config().is_empty() => {
+        Verb::Set(args) if args.first.bucket.config().is_empty() => {
             Err(Failure::usage("nothing to change: `dbfs bucket set --help` lists the settings"))
         }
-        Verb::Set(args) => configure(context, client, &args, ConfigureMode::Change).await,
+        Verb::Set(args) => Box::pin(set(context, client, args)).await,
         Verb::Delete(args) => deletion::run(context, &connection, args).await,
     }
 }
@@ -77,6 +86,23 @@ async fn list(context: &Context, client: &Client) -> Result<(), Failure> {
         }
     }
     console.table_with_header(&["BUCKET", "OWNER", "COPIES", "USED"], &rows, &[])
+}
+
+/// Checks all buckets before it changes the first.
+async fn set(context: &Context, client: &Client, args: SetArgs) -> Result<(), Failure> {
+    let SetArgs { first: mut args, others } = args;
+    let names = [vec![args.bucket.name.value.clone()], others].concat();
+    if names.len() > 1 {
+        let config = args.bucket.config();
+        for name in &names {
+            client.buckets().check_config(name, &config, ConfigureMode::Change).await?;
+        }
+    }
+    for name in names {
+        args.bucket.name.value = name;
+        configure(context, client, &args, ConfigureMode::Change).await?;
+    }
+    Ok(())
 }
 
 async fn configure(
@@ -148,6 +174,10 @@ fn notes(config: &BucketConfig, bucket: &BucketDetails, is_new: bool) -> impl It
         (
             config.clusters > Some(1) && !is_new,
             "existing files are copied in the background: see `dbfs replication status`",
+        ),
+        (
+            config.clusters == Some(1) && !is_new,
+            "files do not survive the loss of their cluster until you raise --clusters; next: check `dbfs status`",
         ),
         (
             config.cluster_sync.is_some() && bucket.clusters == 1,

@@ -49,7 +49,11 @@ pub(super) fn find_uncertainty(report: &Report, host: &str, order: NodeOrder) ->
     report.clusters.iter().find_map(|cluster| {
         let is_affected = nodes_on(cluster, host).next().is_some();
         if cluster.report_age.is_none_or(|age| is_affected && age > REPORT_AGE_MAX) {
-            Some(format!("cluster {} does not report", cluster.name))
+            let name = &cluster.name;
+            Some(format!(
+                "cluster {name} does not report; if it is lost, `dbfs cluster retire {name}` retires it with its \
+                 machines"
+            ))
         } else if matches!(order, NodeOrder::Undrain(_)) {
             None
         } else if let Some(node) = nodes_on(cluster, host).find(is_dying) {

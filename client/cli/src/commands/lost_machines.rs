@@ -1,0 +1,92 @@
+//! Retires the machines of `dbfs server` that were lost together with their cluster.
+
+use std::time::Duration;
+
+use client::Client;
+use client::machines::{Machine, ServerRole};
+use client::names::{GatewayState, Member, NodeOrder, Report, VotePolicy};
+use proto::SUPERNODES;
+use proto::error::ErrorCode;
+
+use crate::commands::next_step::{POLL_PERIOD, is_silent};
+use crate::context::Context;
+use crate::output::failure::Failure;
+
+/// How long the supernodes may take to move a vote between two orders.
+const VOTE_WAIT_MAX: Duration = Duration::from_secs(20);
+
+/// The machines of the lost `clusters` on which neither a supernode nor a gateway answers.
+pub(super) fn find<'a>(report: &'a Report, clusters: &[&str]) -> Vec<&'a Machine> {
+    let is_lost = |machine: &&Machine| clusters.contains(&machine.cluster.as_str()) && !runs(report, machine);
+    report.machines.iter().filter(is_lost).collect()
+}
+
+fn runs(report: &Report, machine: &Machine) -> bool {
+    let is_cut_off = |member: &Member| report.broken_links.iter().any(|link| link.from == member.name);
+    let gateway = machine.gateway_name();
+    supernodes_on(report, machine).into_iter().any(|member| !is_silent(member) || is_cut_off(member))
+        || report.gateways.iter().any(|it| it.name == gateway && it.state == GatewayState::Live)
+}
+
+fn supernodes_on<'a>(report: &'a Report, machine: &Machine) -> Vec<&'a Member> {
+    report.names.members.iter().filter(|member| member.host == machine.name).collect()
+}
+
+/// Retires the supernodes of `machines`, and revokes the machines' keys and logins.
+pub(super) async fn retire(
+    context: &Context,
+    client: &Client,
+    report: &Report,
+    machines: &[&Machine],
+) -> Result<(), Failure> {
+    for machine in machines {
+        for member in supernodes_on(report, machine) {
+            if member.vote_policy != VotePolicy::Retired {
+                retire_supernode(context, client, member).await?;
+            }
+        }
+        client.machines().remove(&machine.name).await?;
+    }
+    if machines.iter().any(|machine| machine.roles.contains(&ServerRole::Supernode)) {
+        let advice = "the machines' disks may hold the CA's key: erase them, or replace the CA with `dbfs cert rotate`";
+        context.console.note(advice);
+    }
+    Ok(())
+}
+
+async fn retire_supernode(context: &Context, client: &Client, member: &Member) -> Result<(), Failure> {
+    let clock = &context.seams.clock;
+    let order = NodeOrder::Decommission { accept_loss: true, revoke: false };
+    let began = clock.now();
+    while let Err(error) = client.clusters().order_node(SUPERNODES, member.node, order, false).await {
+        let failure = Failure::from(error);
+        if failure.code != ErrorCode::NodeNeeded || clock.now().since(began) >= VOTE_WAIT_MAX {
+            return Err(failure);
+        }
+        clock.sleep(POLL_PERIOD).await;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use client::names::Replication;
+
+    use super::*;
+    use crate::fixture::installation;
+
+    #[test]
+    fn machine_is_lost_only_if_it_belongs_to_the_cluster_and_nothing_on_it_answers() {
+        let mut report = installation();
+        for (name, cluster) in [("silent", "alpha"), ("supernode", "alpha"), ("web", "alpha"), ("other", "beta")] {
+            report.machines.push(Machine { name: name.into(), cluster: cluster.into(), ..Machine::default() });
+        }
+        report.names.members[0].host = "silent".into();
+        report.names.members[0].replication = Replication::Silent;
+        report.names.members[1].host = "supernode".into();
+        let gateway =
+            proto::gateway::v1::GatewayStatus { name: "web-gateway".into(), live: true, ..Default::default() };
+        report.gateways.push(gateway.into());
+        assert_eq!(Vec::from_iter(find(&report, &["alpha"]).iter().map(|machine| machine.name.as_str())), ["silent"]);
+    }
+}
