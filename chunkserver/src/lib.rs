@@ -39,6 +39,6 @@ pub use cache::config::CacheConfig;
 pub use cluster::cluster_machine;
 pub use config::Config;
 pub use raft_server::process::Error;
-pub use run::{Disks, RestoredNode, open_stopped, restore, run};
+pub use run::{Disks, RestoredNode, member_settings, open_stopped, restore, run};
 pub use server::seams::Seams;
 pub use tiering::config::TierConfig;

@@ -43,7 +43,7 @@ use crate::overlay::api::OverlayService;
 use crate::overlay::node::Overlay;
 pub use disks::Disks;
 use disks::Node;
-pub use restore::{RestoredNode, open_stopped, restore};
+pub use restore::{RestoredNode, member_settings, open_stopped, restore};
 
 /// Limit on one command of the Raft log, in bytes. It is large enough for the command that seals the largest version.
 const COMMAND_BYTES_MAX: usize = CONTROL_MESSAGE_BYTES_MAX / 2;

@@ -161,6 +161,9 @@ async fn run(context: &Context, line: CommandLine, hurry: &Shutdown) -> Result<(
         let started = cli::logs::start(context, filter, None);
         started.map_err(|error| Failure::usage(format!("DBFS_LOG is not a valid filter: {error}")))?;
     }
+    if let Command::Node(args) = &line.command {
+        args.switch_user(context)?;
+    }
     context.console.announce_dry_run();
     let grace = line.command.shutdown_timeout();
     let result = match line.command {

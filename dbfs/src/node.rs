@@ -25,6 +25,16 @@ enum Verb {
     Recover(recover::Args),
 }
 
+impl Args {
+    /// Continues a command as the user of this machine's server, if the command needs that.
+    pub(crate) fn switch_user(&self, context: &Context) -> Result<(), Failure> {
+        match &self.verb {
+            Verb::Recover(args) => args.switch_to_server_user(context),
+            Verb::Ordinary(_) | Verb::Join(_) | Verb::Disk(_) | Verb::Reset(_) => Ok(()),
+        }
+    }
+}
+
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let work = match args.verb {
         Verb::Ordinary(verb) => return cli::run(context, cli::Command::Node(verb)).await,

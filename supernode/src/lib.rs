@@ -74,5 +74,5 @@ pub use context::names_group::NamesMachine;
 pub use machine::names_machine;
 pub use model::upgrade::migrations::add_past_imports;
 pub use raft_server::process::Error;
-pub use run::{open_stopped, run};
+pub use run::{member_settings, open_stopped, run};
 pub use server::seams::Seams;

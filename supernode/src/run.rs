@@ -119,8 +119,15 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
 /// Opens a stopped supernode, in order to rebuild its group.
 /// Errors: the supernode is running, or its identity or data directory is unusable.
 pub fn open_stopped(config: &Config, seams: &Seams) -> Result<StoppedMember, Error> {
-    let settings = settings(config, seams, Identity::load(&config.identity_dir)?, &config.listen)?;
-    StoppedMember::open::<NamesMachine>(settings).map_err(Error::Group)
+    StoppedMember::open::<NamesMachine>(member_settings(config, seams)?).map_err(Error::Group)
+}
+
+/// The settings of the supernode's member, for the commands that run beside it or in its place.
+///
+/// # Errors
+/// The identity or the address is unusable.
+pub fn member_settings(config: &Config, seams: &Seams) -> Result<Settings, Error> {
+    settings(config, seams, Identity::load(&config.identity_dir)?, &config.listen)
 }
 
 fn settings(config: &Config, seams: &Seams, identity: Identity, bound: &str) -> Result<Settings, Error> {

@@ -6,7 +6,7 @@
 use chunkstore::disk_identity::{Identity as DiskOwner, owner_at};
 use common::tls::Identity;
 use consensus::rebuild::StoppedMember;
-use consensus::{Restored, restore_member};
+use consensus::{Restored, Settings, restore_member};
 use futures::future::BoxFuture;
 use raft_server::process::Error;
 use server::config::Invalid;
@@ -41,20 +41,24 @@ async fn restore_node(config: &Config, seams: &Seams, dry_run: bool) -> Result<R
     let (owner, empty) = owner_of_disks(config).await?;
     let reason = "all directories are empty, so there is nothing to restore; just start the node";
     let owner = owner.ok_or_else(|| SECTION.invalid("store.directories", reason.to_owned()))?;
-    let identity = Identity::load(&config.identity_dir)?;
-    let bound = (config.listen.control.clone(), config.listen.data.clone());
-    let settings = settings(config, seams, identity, bound)?;
+    let settings = member_settings(config, seams)?;
     let restoring = restore_member(&settings, owner.cluster, owner.node, dry_run);
     let member = restoring.await.map_err(Error::Group)?;
     Ok(RestoredNode { owner, member, empty })
 }
 
+/// The settings of the node's member, for the commands that run beside it or in its place.
+///
+/// Errors: the identity or the addresses are unusable.
+pub fn member_settings(config: &Config, seams: &Seams) -> Result<Settings, Error> {
+    let bound = (config.listen.control.clone(), config.listen.data.clone());
+    settings(config, seams, Identity::load(&config.identity_dir)?, bound)
+}
+
 /// Opens a stopped node, in order to rebuild its group. Errors: the same as [`restore`].
 pub fn open_stopped<'a>(config: &'a Config, seams: &'a Seams) -> BoxFuture<'a, Result<StoppedMember, Error>> {
     Box::pin(async move {
-        let bound = (config.listen.control.clone(), config.listen.data.clone());
-        let settings = settings(config, seams, Identity::load(&config.identity_dir)?, bound)?;
-        let member = StoppedMember::open::<ClusterMachine>(settings).map_err(Error::Group)?;
+        let member = StoppedMember::open::<ClusterMachine>(member_settings(config, seams)?).map_err(Error::Group)?;
         let mut existing = config.clone();
         existing.store.directories.retain(|directory| directory.path.exists());
         match owner_of_disks(&existing).await? {

@@ -7,7 +7,7 @@ use cli::context::Context;
 use cli::output::failure::Failure;
 use common::time::Clock;
 use consensus::Error as GroupError;
-use consensus::rebuild::{Rebuild, StoppedMember};
+use consensus::rebuild::{Rebuild, StoppedMember, Survey};
 use proto::error::ErrorCode;
 use role::config::{self, Config};
 
@@ -51,6 +51,21 @@ impl Server {
     pub(crate) fn delegation_trust(&self) -> Duration {
         let is_supernode = self.group == proto::SUPERNODES;
         if is_supernode { self.config.supernode.timings.delegation_trust.get() } else { Duration::ZERO }
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        if self.group == proto::SUPERNODES { &self.config.supernode.name } else { &self.config.chunkserver.node }
+    }
+
+    /// Asks the server, which must run, about its group. `None` if it does not answer.
+    pub(crate) async fn survey(&self, context: &Context) -> Result<Option<Survey>, Failure> {
+        let seams = role::seams(context, None);
+        let settings = match self.group == proto::SUPERNODES {
+            true => supernode::member_settings(&self.config.supernode, &seams),
+            false => chunkserver::member_settings(&self.config.chunkserver, &seams),
+        };
+        let settings = settings.map_err(|error| node_failure(&error))?;
+        Survey::take(&settings).await.map_err(group_failure)
     }
 
     /// Locks the server's data directory.

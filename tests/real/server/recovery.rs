@@ -21,7 +21,7 @@ fn last_machine_recovers_the_installation_and_restores_its_own_backup() {
     let mut files = Files::default();
     files.store(&second, "admin");
     second.wait_for_status("all members", |status| status["health"] == "healthy");
-    second.refuse("node recover --yes", "stop it first");
+    second.refuse("node recover --yes", "a majority runs in alpha and supernodes");
     second.stop();
     first.destroy();
 

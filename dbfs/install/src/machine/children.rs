@@ -10,6 +10,7 @@ use client::machines::ServerRole;
 use common::time::{Clock, Instant};
 use rustix::process::Signal;
 
+use super::hold;
 use super::inspection::Inspector;
 use super::record::Process;
 use super::setup::Machine;
@@ -114,9 +115,13 @@ impl Children {
         self.exits.get(name)
     }
 
-    /// Starts `process` if it has its disks and a certificate, and is not waiting for a restart.
+    /// Starts `process` if it has its disks and a certificate, and is not waiting for a restart. Stops it instead
+    /// while a command [holds](hold) it.
     pub(super) fn start_if_due(&mut self, machine: &Machine, inspector: &Inspector, process: &Process, now: Instant) {
         let name = &process.name;
+        if hold::is_held(&machine.data, name) {
+            return self.restart(name, now);
+        }
         let Some(location) = inspector.of(process) else { return };
         let Some(labels) = inspector.labels_of(&machine.record, process) else { return };
         if self.processes.is_running(name)

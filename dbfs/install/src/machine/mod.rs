@@ -24,6 +24,7 @@ mod setup;
 mod backups;
 mod check_in;
 mod children;
+pub mod hold;
 mod inspection;
 mod profile;
 mod reconfigure;

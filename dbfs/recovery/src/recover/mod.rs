@@ -1,27 +1,43 @@
 //! `dbfs node recover`: makes a working group from one surviving member.
+//!
+//! This file has the forms for stopped servers, which rebuild every group that they are given. [`running`] has the form
+//! for a machine whose `dbfs server` runs.
+
+mod running;
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use cli::context::Context;
+use cli::output::console::Console;
 use cli::output::failure::Failure;
+use cli::process::own_program;
+use consensus::rebuild::{Rebuild, StoppedMember};
 use install::machine::local::LocalMachine;
-use serde_json::{Value, json};
+use proto::error::ErrorCode;
+use serde::Serialize;
 
 use crate::stopped::{Server, commit_rebuild, group_failure};
 
-/// Makes a working group from one stopped supernode or node, after the majority has lost its metadata.
+/// Makes a working group from one surviving supernode or node, after the majority is lost.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
-Stop all members of the group. Then run this on the survivor's machine, as the user that runs the server. Changes that \
-never reached the survivor are lost, even if they were acknowledged. If several members survive, use the one for which \
--n shows the highest term and entry.
+Changes that never reached the survivor are lost, even if they were acknowledged. If the other members are merely \
+offline, start them instead.
 
-Without --config, it recovers the supernodes and the cluster from this machine's `dbfs server`.
+Run this on a surviving machine of `dbfs server`, as root or as the server's user. While the server runs, the command \
+recovers only the groups that have lost their majority, and the other survivors rejoin by themselves.
+
+If the server is stopped, or with --config, stop all members of the group first. If several survive, use the one for \
+which -n shows the highest term and entry. A stopped `dbfs server` recovers both the supernodes and its cluster, \
+unless --group selects one.
 
 Examples:
-  sudo -u dbfs dbfs node recover
+  sudo dbfs node recover
   dbfs node recover --config /etc/dbfs/config.yaml")]
 pub struct Args {
     /// The configuration file of the survivor
@@ -41,15 +57,79 @@ pub struct Args {
     dry_run: bool,
 }
 
+/// The members that may run during a rebuild.
+#[derive(Clone, Copy)]
+enum Others {
+    Stopped,
+    MinorityRuns,
+}
+
+/// The result for one group.
+#[derive(Serialize)]
+struct Outcome {
+    group: String,
+    node: String,
+    term: u64,
+    entry: u64,
+    fenced: Vec<String>,
+    dry_run: bool,
+}
+
+impl Outcome {
+    fn of(group: &str, rebuild: &Rebuild, dry_run: bool) -> Self {
+        let (term, entry) = rebuild.last_entry();
+        let node = rebuild.name().to_owned();
+        Self { group: group.to_owned(), node, term, entry: entry.get(), fenced: rebuild.fenced(), dry_run }
+    }
+
+    fn describe_plan(&self) -> String {
+        let Self { group, node, term, entry, .. } = self;
+        format!("{node} can recover {group} up to term {term}, entry {entry}")
+    }
+
+    fn describe_stopped(&self) -> String {
+        let Self { group, node, .. } = self;
+        match self.dry_run {
+            true => self.describe_plan(),
+            false => format!(
+                "recovered {group} from {node}: start it, then the other members, then run `dbfs backup report`"
+            ),
+        }
+    }
+}
+
+impl Args {
+    /// If root runs the command for another user's `dbfs server`, replaces this process with the same command of that
+    /// user, who must own the new files. Returns if there is no such server.
+    pub fn switch_to_server_user(&self, context: &Context) -> Result<(), Failure> {
+        if self.config.is_some() || !rustix::process::geteuid().is_root() {
+            return Ok(());
+        }
+        let Some(machine) = LocalMachine::find(context, self.data.as_deref()) else { return Ok(()) };
+        let Some(owner) = machine.path().metadata().ok().filter(|found| found.uid() != 0) else { return Ok(()) };
+        let options = &context.options;
+        let switches =
+            [("--dry-run", self.dry_run), ("--yes", options.yes), ("--json", options.json), ("--quiet", options.quiet)];
+        // The user may be unable to reach this program by its path.
+        let mut command = Command::new(own_program());
+        command.arg0("dbfs").args(["node", "recover", "--data"]).arg(machine.path());
+        command.args(self.group.iter().map(|group| format!("--group={group}")));
+        command.args(switches.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)));
+        command.uid(owner.uid()).gid(owner.gid()).current_dir("/").env_clear();
+        command.envs(context.environment.pairs().filter(|(name, _)| name.starts_with("DBFS__")));
+        Err(Failure::local("cannot run", Path::new(own_program()), &command.exec()))
+    }
+}
+
 pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    let Some(file) = &args.config else { return recover_machine(context, &args).await };
+    let Some(file) = &args.config else { return Box::pin(recover_machine(context, &args)).await };
     let servers = Server::load(context, file, &args.set, args.group.as_slice())?;
     let [server] = servers.as_slice() else {
         let message = format!("{} configures {} matching servers", file.display(), servers.len());
         return Err(Failure::usage(message).hint("use the survivor's configuration, and select one role with --group"));
     };
-    let (json, text) = recover(context, server, &[], args.dry_run).await?;
-    context.console.answer(&json, || text)
+    let outcome = recover(context, server, &[], args.dry_run).await?;
+    context.console.answer(&outcome, || outcome.describe_stopped())
 }
 
 /// Recovers each group from the machine's member with the latest log.
@@ -58,33 +138,41 @@ async fn recover_machine(context: &Context, args: &Args) -> Result<(), Failure> 
         Failure::usage("cannot find a `dbfs server` on this machine")
             .hint("name its directory with --data, or the configuration of another server with --config")
     })?;
+    if machine.is_running() {
+        return Box::pin(running::run(context, &machine, args)).await;
+    }
     let machine = machine.open_stopped(context)?;
     let servers = Server::of_machine(&machine.configs, args.group.as_slice());
     if servers.is_empty() {
-        return Err(Failure::usage("the machine has no such member").hint("check --group, and mount its disks"));
+        return Err(no_such_member());
     }
     let mut plan = Vec::new();
     for group in BTreeSet::from_iter(servers.iter().map(|server| &server.group)) {
         let members = Vec::from_iter(servers.iter().filter(|server| server.group == *group));
-        plan.push(rank(context, &members).await?);
+        plan.push(rank(context, &members, Others::Stopped).await?);
     }
     for members in plan {
         if let Some((survivor, followers)) = members.split_first() {
-            let (json, text) = recover(context, survivor, followers, args.dry_run).await?;
-            context.console.item(&json, || text)?;
+            let outcome = recover(context, survivor, followers, args.dry_run).await?;
+            context.console.item(&outcome, || outcome.describe_stopped())?;
         }
     }
     Ok(())
 }
 
-/// Those of `members` that have metadata, the latest log first. Fails if there is none.
-async fn rank<'a>(context: &Context, members: &[&'a Server]) -> Result<Vec<&'a Server>, Failure> {
+fn no_such_member() -> Failure {
+    Failure::usage("the machine has no such member").hint("check --group, and mount its disks")
+}
+
+/// Those of `members` that have metadata, the latest log first. Fails if there is none, or if the group is alive.
+async fn rank<'a>(context: &Context, members: &[&'a Server], others: Others) -> Result<Vec<&'a Server>, Failure> {
     let mut usable = Vec::new();
     let mut failures = Vec::new();
     for member in members {
-        match member.open(context).await?.prepare(None).await {
+        match open(context, member, others).await?.prepare(None).await.map_err(group_failure) {
             Ok(rebuild) => usable.push((rebuild.last_entry(), *member)),
-            Err(error) => failures.push(group_failure(error)),
+            Err(failure) if failure.code == ErrorCode::ClusterAlive => return Err(failure),
+            Err(failure) => failures.push(failure),
         }
     }
     if let Some(failure) = failures.pop().filter(|_| usable.is_empty()) {
@@ -94,43 +182,46 @@ async fn rank<'a>(context: &Context, members: &[&'a Server]) -> Result<Vec<&'a S
     Ok(usable.into_iter().map(|(_, member)| member).collect())
 }
 
-/// `followers` are fenced at once, because they start together with the survivor. Returns the result as JSON and as
-/// text.
-async fn recover(
-    context: &Context,
-    server: &Server,
-    followers: &[&Server],
-    dry_run: bool,
-) -> Result<(Value, String), Failure> {
-    let console = &context.console;
-    let rebuild = server.open(context).await?.prepare(None).await.map_err(group_failure)?;
-    let (group, name, fenced, (term, entry)) =
-        (&server.group, rebuild.name().to_owned(), rebuild.fenced(), rebuild.last_entry());
-    console.warn(&format!(
-        "changes that never reached {name} will be lost, even acknowledged ones; if a majority of the group still has \
-         its metadata, start it instead"
-    ));
-    if !fenced.is_empty() {
-        console.message(&format!(
-            "Fenced until they rejoin with the survivor's data: {}",
-            console.name(&fenced.join(", "))
-        ));
-    }
+async fn open(context: &Context, server: &Server, others: Others) -> Result<StoppedMember, Failure> {
+    let member = Box::pin(server.open(context)).await?;
+    Ok(match others {
+        Others::Stopped => member,
+        Others::MinorityRuns => member.beside_minority(),
+    })
+}
+
+async fn prepare(context: &Context, server: &Server, others: Others) -> Result<Rebuild, Failure> {
+    open(context, server, others).await?.prepare(None).await.map_err(group_failure)
+}
+
+/// Recovers the group of the stopped `server`, after asking.
+async fn recover(context: &Context, server: &Server, followers: &[&Server], dry_run: bool) -> Result<Outcome, Failure> {
+    let rebuild = prepare(context, server, Others::Stopped).await?;
+    let outcome = Outcome::of(&server.group, &rebuild, dry_run);
+    warn_of_loss(&context.console, &outcome);
     if !dry_run {
-        context.confirm(format!("Make {name} the only member of {group}?")).await?;
-        for follower in followers {
-            follower.open(context).await?.follow(&rebuild).map_err(group_failure)?;
-        }
-        commit_rebuild(rebuild, server.delegation_trust()).await?;
+        context.confirm(format!("Make {} the only member of {}?", outcome.node, outcome.group)).await?;
+        commit(context, server, followers, rebuild).await?;
     }
-    let json = json!({
-        "group": group, "node": name, "term": term, "entry": entry.get(), "fenced": fenced, "dry_run": dry_run,
-    });
-    let text = match dry_run {
-        true => format!("{name} can recover {group} up to term {term}, entry {entry}"),
-        false => {
-            format!("recovered {group} from {name}: start it, then the other members, then run `dbfs backup report`")
-        }
-    };
-    Ok((json, text))
+    Ok(outcome)
+}
+
+fn warn_of_loss(console: &Console, outcome: &Outcome) {
+    console.warn(&format!(
+        "changes that never reached {} will be lost, even acknowledged ones; if a majority of the group still has its \
+         metadata, start it instead",
+        outcome.node
+    ));
+    if !outcome.fenced.is_empty() {
+        let fenced = console.name(&outcome.fenced.join(", "));
+        console.message(&format!("Fenced until they rejoin with the survivor's data: {fenced}"));
+    }
+}
+
+/// `followers` are fenced at once, because they start together with the survivor.
+async fn commit(context: &Context, server: &Server, followers: &[&Server], rebuild: Rebuild) -> Result<(), Failure> {
+    for follower in followers {
+        Box::pin(follower.open(context)).await?.follow(&rebuild).map_err(group_failure)?;
+    }
+    commit_rebuild(rebuild, server.delegation_trust()).await
 }

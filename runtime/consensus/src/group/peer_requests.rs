@@ -130,4 +130,8 @@ impl PeerRequestHandler for MemberRequests {
     fn describe(&self) -> (Option<Member>, Arc<[Member]>) {
         (self.proposer.member_view.leader(), self.proposer.member_view.members())
     }
+
+    fn sees_quorum(&self) -> bool {
+        self.proposer.member_view.sees_quorum()
+    }
 }

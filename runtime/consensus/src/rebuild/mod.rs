@@ -6,6 +6,7 @@
 //! Invariant: nothing is deleted, and the member's files stay unchanged until [`Rebuild::commit`].
 
 mod staging;
+mod survey;
 
 use std::io;
 use std::time::Duration;
@@ -25,6 +26,7 @@ use crate::settings::Settings;
 use crate::timeline::Timeline;
 use crate::transport::SeedClient;
 use staging::{Source, StagedTimeline};
+pub use survey::{RunningMember, Survey};
 
 /// The timeout for checking whether other members are still running.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -41,6 +43,8 @@ pub struct StoppedMember {
     /// The group and the id of the member, if they are known.
     owner: Option<(ClusterId, NodeId)>,
     stage: Stager,
+    /// Whether members that make no majority with this one may run during the rebuild.
+    allows_minority: bool,
 }
 
 impl StoppedMember {
@@ -54,7 +58,15 @@ impl StoppedMember {
         let owner = identity.as_ref().and_then(|identity| {
             Some((ClusterId::try_from(identity.cluster.as_ref()).ok()?, NodeId::new(identity.node)))
         });
-        Ok(Self { settings, directory, identity, owner, stage: staging::stage::<M> })
+        Ok(Self { settings, directory, identity, owner, stage: staging::stage::<M>, allows_minority: false })
+    }
+
+    /// Lets [`StoppedMember::prepare`] accept running members, unless they have a majority. They fence themselves once
+    /// the rebuilt member runs. The caller compares their logs, with a [`Survey`].
+    #[must_use]
+    pub const fn beside_minority(mut self) -> Self {
+        self.allows_minority = true;
+        self
     }
 
     /// Sets the member's group and id to the values recorded on the server's other disks, such as chunk disks. Those
@@ -148,8 +160,8 @@ impl StoppedMember {
         addresses.insert(settings.record.control.clone());
         let found = fence::describe_all(settings, &seed, addresses, ANSWER_WAIT_MAX).await;
         let running = found.into_iter().filter(|(_, said)| said.reply.cluster_id == staged.identity.cluster);
-        let running: Vec<String> = running.map(|(address, _)| address).collect();
-        if running.is_empty() {
+        let (running, replies): (Vec<String>, Vec<_>) = running.map(|(address, said)| (address, said.reply)).unzip();
+        if running.is_empty() || self.allows_minority && !Survey::of(replies, Some(staged.identity.node)).has_majority {
             return Ok(());
         }
         Err(Error::Order {

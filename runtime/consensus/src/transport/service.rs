@@ -58,6 +58,8 @@ pub(crate) trait PeerRequestHandler: Send + Sync + 'static {
     fn stored_by(&self, node: u64) -> Option<LogId>;
     /// The leader, if known, and all members.
     fn describe(&self) -> (Option<Member>, Arc<[Member]>);
+    /// Whether the group has a quorum, as far as this member knows.
+    fn sees_quorum(&self) -> bool;
 }
 
 /// Implements `raft.proto`.
@@ -299,6 +301,7 @@ impl RaftRpc for RaftService {
             vote: self.gate.progress.log.vote().as_ref().map(engine::vote_to_schema),
             report: Some(wire::encode_report(&self.gate.peers.liveness.own_report())),
             floor: self.state.floor.get(),
+            sees_quorum: self.peer_requests.sees_quorum(),
             last_log: self.gate.progress.log.last().as_ref().map(engine::log_id_to_schema),
             divergences: self.state.divergences.borrow().clone(),
         }))
