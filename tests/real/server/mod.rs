@@ -10,4 +10,5 @@ mod identity;
 mod joining;
 mod recovery;
 mod settings;
+mod takeover;
 mod upgrade;

@@ -1,0 +1,72 @@
+//! The site without the majority of the supernodes takes over with four commands, on one machine.
+
+use dbfs_tests::within;
+use serde_json::Value;
+
+use super::machine::{Files, Machine, PATIENCE, enter_network};
+
+fn join(first: &Machine, name: &str, number: u8, flags: &str) -> Machine {
+    let mut machine = Machine::new(name, number, 1);
+    first.invite(&machine, flags);
+    machine.start(&format!("--name {name} --join 10.0.0.1 --token-file token --disk d1"));
+    machine
+}
+
+/// The supernodes that vote on the machines whose names begin with `prefix`.
+fn count_voters(status: &Value, prefix: &str) -> usize {
+    let members = status["names"]["members"].as_array().into_iter().flatten();
+    members.filter(|member| member["voter"] == true && member["host"].as_str().unwrap().starts_with(prefix)).count()
+}
+
+#[test]
+fn surviving_site_takes_over_with_four_commands() {
+    if !enter_network(12) {
+        return;
+    }
+    let mut first = Machine::new("alpha1", 1, 1);
+    first.start("--name alpha1 --site paris --disk d1");
+    let second = join(&first, "alpha2", 2, "");
+    let beta = [3, 4].map(|n| join(&first, &format!("beta{n}"), n, "--cluster beta --site lyon --yes"));
+    first.retry("bucket create vault --clusters 2 --cluster-ack sync");
+    first.retry("bucket create logs --clusters 2");
+    let mut files = Files::default();
+    files.store(&first, "vault");
+    files.store(&first, "logs");
+    first.retry("replication status --wait");
+    first.wait_for_status("voters in both sites that have the whole log", |status| {
+        let members = status["names"]["members"].as_array();
+        let has_caught_up = members.is_some_and(|all| all.iter().all(|member| member["lag_entries"] == 0));
+        has_caught_up && count_voters(status, "") == 3 && (1..=2).contains(&count_voters(status, "alpha"))
+    });
+    beta[0].refuse("node recover --yes", "nothing to recover");
+
+    let mut lost = [first, second];
+    let mut survivors = beta;
+    let mut cluster = "alpha";
+    if count_voters(&survivors[0].retry("status --json").json(), "beta") == 2 {
+        std::mem::swap(&mut lost, &mut survivors);
+        cluster = "beta";
+    }
+    lost.into_iter().for_each(Machine::destroy);
+    survivors[0].wait_for_problem("dbfs node recover");
+
+    // A machine refuses if the other one has received a later entry.
+    let (machine, recovered) = within(PATIENCE, "the recovery", || {
+        let mut attempts = survivors.iter().map(|machine| (machine, machine.run("node recover --yes --json")));
+        attempts.find(|(_, ran)| ran.code == 0)
+    });
+    assert_eq!(recovered.json()["group"], "supernodes", "the surviving cluster is not rebuilt");
+    assert!(recovered.err.contains(&format!("`dbfs cluster retire {cluster}`")), "{}", recovered.err);
+    let retired = machine.run(&format!("cluster retire {cluster} --yes")).ok();
+    assert!(retired.err.contains("bucket vault refuses uploads"), "{}", retired.err);
+    assert!(retired.err.contains("`dbfs backup confirm`"), "{}", retired.err);
+    let confirmed = machine.run("backup confirm --yes").ok();
+    assert!(confirmed.err.contains("`dbfs bucket set logs vault --clusters 1`"), "{}", confirmed.err);
+    machine.run("bucket set logs vault --clusters 1").ok();
+
+    machine.wait_for_status("a healthy installation of two machines", |status| {
+        status["health"] == "healthy" && status["machines"].as_array().is_some_and(|machines| machines.len() == 2)
+    });
+    files.store(machine, "vault");
+    survivors.iter().for_each(|survivor| files.verify(survivor));
+}
