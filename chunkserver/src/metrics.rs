@@ -31,7 +31,7 @@ server::metrics! {
         publish_seconds: Histogram = "dbfs_publish_seconds",
         /// Versions in one publication.
         publish_batch: Histogram = "dbfs_publish_batch_versions",
-        /// Bytes that this node has read from other clusters, as leader, to copy or fold files.
+        /// Bytes that this node has read from other clusters to copy or fold files.
         replication_bytes: IntCounter = "dbfs_replication_received_bytes_total",
         /// Failed attempts to copy a file from another cluster.
         replication_failures: IntCounter = "dbfs_replication_failures_total",

@@ -19,6 +19,7 @@ use proto::CONTROL_MESSAGE_BYTES_MAX;
 use proto::backup::v1::cluster_metadata_server::ClusterMetadataServer;
 use proto::files::v1::files_server::FilesServer;
 use proto::nodes::v1::nodes_server::NodesServer;
+use proto::nodes::v1::pulls_server::PullsServer;
 use proto::overlay::v1::overlay_server::OverlayServer;
 use proto::server::v1::server_server::ServerServer;
 use raft_server::inspect::InspectService;
@@ -34,7 +35,10 @@ use crate::cluster::api::{FilesService, NodesService};
 use crate::cluster::background::lead;
 use crate::cluster::{Cluster, ClusterMachine, Parts, Supernodes};
 use crate::config::{Config, Durability};
+use crate::control::replication::api::PullsService;
+use crate::control::replication::puller::Puller;
 use crate::control::ticket_rules;
+use crate::control::upload::links::Links;
 use crate::credentials::Credentials;
 use crate::metric_sources;
 use crate::metrics::Metrics;
@@ -97,14 +101,17 @@ async fn run_on_control(config: Arc<Config>, disks: Disks, seams: Seams, data: H
     let kv = kv_node::create(&cluster, &process, &settings, &seams)?;
     let cipher = cache_cipher(&settings)?;
     let overlay = Overlay::new(Arc::clone(&cluster), seams.network.clone(), credentials.data_client.clone(), cipher);
-    process.serve(listener, credentials.control_server.clone(), kv::routes(&kv, routes(&cluster, &overlay)))?;
+    let links = Links::new(Arc::clone(&cluster), seams.network.clone(), credentials.data_client.clone(), data.clone());
+    let puller = Arc::new(Puller::new(Arc::new(links)));
+    let routes = kv::routes(&kv, routes(&cluster, &overlay, &puller));
+    process.serve(listener, credentials.control_server.clone(), routes)?;
     let leading = lead::run(Arc::clone(&cluster), process.ending.clone());
     process.run_on(&Handle::current(), "the leader's loops", leading);
     process.run("the ticket rule refresh", ticket_rules::run(Arc::clone(&cluster)));
     process.run("read cache maintenance", Arc::clone(&overlay).maintain());
     kv_node::start(&kv, &cluster, &mut process, &data).await;
 
-    let node = Node { cluster, kv, overlay, credentials, disks, seams, data };
+    let node = Node { cluster, kv, overlay, puller, credentials, disks, seams, data };
     let (store, started) = match node.start(&mut process, data_listener).await {
         Ok(store) => (store, Ok(())),
         Err(error) => (None, Err(error)),
@@ -183,7 +190,7 @@ fn build_cluster(config: Arc<Config>, seams: &Seams, group: Group<ClusterMachine
     })
 }
 
-fn routes(cluster: &Arc<Cluster>, overlay: &Arc<Overlay>) -> Routes {
+fn routes(cluster: &Arc<Cluster>, overlay: &Arc<Overlay>, puller: &Arc<Puller>) -> Routes {
     let files = FilesServer::new(FilesService(Arc::clone(cluster)));
     let nodes = NodesServer::new(NodesService(Arc::clone(cluster)));
     let metadata = ClusterMetadataServer::new(MetadataService(Arc::clone(cluster)));
@@ -199,5 +206,6 @@ fn routes(cluster: &Arc<Cluster>, overlay: &Arc<Overlay>) -> Routes {
         .with(overlay)
         .with(ServerServer::new(inspect))
         .with_internal(nodes)
+        .with_internal(PullsServer::new(PullsService(Arc::clone(puller))))
         .with_internal(metadata)
 }

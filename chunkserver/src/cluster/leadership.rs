@@ -44,7 +44,7 @@ pub(crate) struct Leadership {
     /// Whether the supernodes' last reply said that they have small files to move to this cluster.
     pub(crate) moves_wait: AtomicBool,
     /// Whether the supernodes' last reply said that files are copied between clusters.
-    pub(crate) replicates: AtomicBool,
+    pub(crate) replicates: watch::Sender<bool>,
     /// Whether the supernodes' last reply said that they hold patches.
     pub(crate) has_patches: watch::Sender<bool>,
     pub(crate) nodes: Nodes,

@@ -2,7 +2,6 @@
 //! (`docs/internals/decisions.md#inline-files`). Runs only on the leader.
 
 use std::future::pending;
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,12 +12,14 @@ use common::ids::UploadId;
 use common::units::CHUNK_BYTES_MAX;
 use futures::future::join_all;
 use proto::error::{ErrorCode, RpcError};
+use proto::files::v1::ChunkLocation;
 use proto::registry::v1 as registry;
 use server::background::Step;
 
 use super::upload::Upload;
 use super::upload::budget::Budget;
-use super::upload::content::{Content, Frames};
+use super::upload::chunk::{ChunkFailure, ChunkPut, Frames, StoredChunk};
+use super::upload::content::Content;
 use super::upload::links::Links;
 use crate::cluster::api::kept_chunks::Sealer;
 
@@ -63,6 +64,7 @@ async fn move_file(links: &Arc<Links>, budget: &Budget, file: &registry::Move) -
         path_hint: "",
         digest: None,
         kept: None,
+        recovered: Vec::new(),
     };
     match upload.run(&InlineFile(file.content.clone()), pending()).await? {
         Some(refused) if refused.code == ErrorCode::Digest => {
@@ -81,14 +83,13 @@ async fn move_file(links: &Arc<Links>, budget: &Budget, file: &registry::Move) -
 struct InlineFile(Bytes);
 
 impl Content for InlineFile {
-    type Frames = Self;
     const SEALER: Sealer = Sealer::Copy;
     const STORED: &'static str = "move.stored";
     /// A publication that waits for another cluster must not delay the next batch.
     const AWAITS_OUTCOME: bool = false;
 
-    fn open(&self, _: u32, _: Range<u64>) -> Self {
-        self.clone()
+    async fn store(&self, links: &Links, put: ChunkPut, _: Option<ChunkLocation>) -> Result<StoredChunk, ChunkFailure> {
+        put.send(links, self.clone()).await
     }
 
     fn is_urgent(&self) -> bool {

@@ -23,7 +23,7 @@ use proto::bulk::pool::{Limits, Pool};
 use proto::control::{CallSpec, GroupClient, Patience, RemoteGroup};
 use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as files;
-use proto::names::v1::ClusterLocation;
+use proto::names::v1::{ClusterLocation, Endpoint};
 use rustls::ClientConfig;
 
 use crate::cluster::Cluster;
@@ -103,6 +103,17 @@ impl Peers {
 }
 
 impl Peer {
+    /// What another node needs for [`Peers::update_location`].
+    pub(crate) fn location(&self) -> ClusterLocation {
+        let members = self.group.order(false).into_iter().map(|control| Endpoint { control, ..Endpoint::default() });
+        ClusterLocation {
+            cluster_id: self.id.bytes().to_vec().into(),
+            name: self.name.clone(),
+            members: members.collect(),
+            ..ClusterLocation::default()
+        }
+    }
+
     pub(crate) fn read_error(&self, why: impl Display) -> RpcError {
         transfer_error(format!("cannot read from cluster {}: {why}", self.name))
     }

@@ -19,7 +19,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 
 use crate::cluster::{Cluster, ClusterMachine};
-use crate::control::upload::links::Links;
+use crate::control::replication::puller::Puller;
 use crate::control::{
     LeaderLink, copies, folds, heartbeat, inventory, leader_orders, link_probes, load, replication, scrub, small_files,
 };
@@ -47,6 +47,7 @@ pub(super) struct Node {
     pub(super) cluster: Arc<Cluster>,
     pub(super) kv: Arc<kv::Node>,
     pub(super) overlay: Arc<Overlay>,
+    pub(super) puller: Arc<Puller>,
     pub(super) credentials: Credentials,
     pub(super) disks: Disks,
     pub(super) seams: Seams,
@@ -70,9 +71,9 @@ impl Node {
         register_connections(&self.seams.metrics, "data", plane.slots())?;
         plane.register_queues(&self.seams.metrics)?;
 
-        let tls = self.credentials.data_client.clone();
-        let links = Arc::new(Links::new(Arc::clone(&self.cluster), self.seams.network.clone(), tls, self.data.clone()));
-        process.run("replication between clusters", replication::run(Arc::clone(&links)));
+        self.puller.attach(store.clone());
+        let links = Arc::clone(&self.puller.links);
+        process.run("replication between clusters", replication::run(Arc::clone(&self.puller)));
         process.run("the fold worker", folds::run(Arc::clone(&links)));
         process.run("inline file migration", small_files::run(links));
         let Self { cluster, kv, overlay, disks, seams, data, .. } = self;

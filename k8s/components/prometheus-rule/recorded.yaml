@@ -37,12 +37,12 @@ spec:
           expr: |
             sum by (namespace, cluster, outcome) (rate(dbfs_requests_total{
               call!~".*Heartbeat|Poll.*|AppendAudit|BeginMoves|CheckIn|ClusterMetadata|GetTicketRules|GetTierRules|Hello",
-              call!~"LeaseCopies|Publish|ReadFold|Register|ReportInventory"}[5m]))
+              call!~"FindPulled|LeaseCopies|Publish|PullChunk|ReadFold|Register|ReportInventory"}[5m]))
         - record: cluster_le:dbfs_client_request_seconds_bucket:rate5m
           expr: |
             sum by (namespace, cluster, le) (rate(dbfs_request_seconds_bucket{
               call!~".*Heartbeat|Poll.*|AppendAudit|BeginMoves|CheckIn|ClusterMetadata|GetTicketRules|GetTierRules|Hello",
-              call!~"LeaseCopies|Publish|ReadFold|Register|ReportInventory",
+              call!~"FindPulled|LeaseCopies|Publish|PullChunk|ReadFold|Register|ReportInventory",
               call!~"BatchSeal|GetOutcome|GetUpload|ReadShard|ReadSnapshot|Seal|Watch"}[5m]))
         # 1 if the group has a leader, otherwise 0. A group in which no member responds is remembered for an hour, and a
         # cluster also while the supernodes miss it.

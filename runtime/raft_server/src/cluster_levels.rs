@@ -10,6 +10,8 @@ pub const PREVIOUS_LEVEL: FeatureLevel = FeatureLevel::new(10);
 pub const VERIFIED_COPIES: FeatureLevel = FeatureLevel::new(11);
 /// A cluster keeps the proof of the supernodes' timeline, for the supernodes that it has replaced (P7).
 pub const TIMELINE_PROOF: FeatureLevel = VERIFIED_COPIES;
+/// Every build that supports this level pulls chunks from other clusters when its leader orders that.
+pub const PULLS: FeatureLevel = VERIFIED_COPIES;
 
 /// The highest feature level that this build knows.
 pub const LATEST: FeatureLevel = VERIFIED_COPIES;

@@ -1,5 +1,6 @@
 //! Tests cross-cluster replication. The clusters are simulated, and store whatever the names group publishes.
 
+mod slots;
 mod verification;
 
 use std::collections::BTreeSet;
@@ -106,9 +107,9 @@ impl World {
         Some(SealedUpload(at, self.group.publish_command(id, 100)))
     }
 
-    /// A new leader of the cluster asks for work, and seals the upload of every copy assigned to it.
+    /// The cluster reports no running copy, asks for work, and seals the upload of every copy assigned to it.
     fn copy(&mut self, at: usize) -> Vec<SealedUpload> {
-        let command = log::LeaseCopies { cluster_id: IDS[at].to_vec().into(), running: Vec::new() };
+        let command = log::LeaseCopies { cluster_id: IDS[at].to_vec().into(), ..Default::default() };
         self.group.run(Command::LeaseCopies(command)).unwrap();
         let seal = |task: backlog::Task| {
             let file = StoredFile::find(&self.group.tables, task.version).unwrap().unwrap();

@@ -37,6 +37,7 @@ use proto::names::v1 as names;
 use proto::names::v1::names_client::NamesClient;
 use proto::nodes::v1 as nodes;
 use proto::nodes::v1::nodes_client::NodesClient;
+use proto::nodes::v1::pulls_client::PullsClient;
 use proto::overlay::v1 as overlay;
 use proto::overlay::v1::overlay_client::OverlayClient;
 use proto::raft::v1 as raft;
@@ -437,6 +438,12 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         }
         "nodes.v1.Nodes/LeaseCopies" => {
             ask!(NodesClient.lease_copies(nodes::LeaseCopiesRequest { cluster_id, node_id, ..Default::default() }))
+        }
+        "nodes.v1.Pulls/PullChunk" => {
+            ask!(PullsClient.pull_chunk(nodes::PullChunkRequest { leader_id: node_id, ..Default::default() }))
+        }
+        "nodes.v1.Pulls/FindPulled" => {
+            ask!(PullsClient.find_pulled(nodes::FindPulledRequest { leader_id: node_id, ..Default::default() }))
         }
         // These messages name the node as sender. They omit the `vote` field, so they fail after the sender's key is
         // checked.

@@ -22,7 +22,7 @@ use crate::cluster::Cluster;
 use crate::cluster::core::seal as core;
 use crate::cluster::store::key;
 
-pub(super) async fn locate_chunk(
+pub(crate) async fn locate_chunk(
     cluster: Arc<Cluster>,
     request: wire::LocateChunkRequest,
     ticket: Body,

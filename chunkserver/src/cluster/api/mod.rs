@@ -14,7 +14,7 @@ mod get_manifest;
 mod get_outcome;
 pub(crate) mod heartbeat;
 pub(crate) mod lease_copies;
-mod locate_chunk;
+pub(crate) mod locate_chunk;
 pub(crate) mod plan_chunks;
 mod report_copies;
 pub(crate) mod report_inventory;

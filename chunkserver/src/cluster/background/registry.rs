@@ -77,7 +77,7 @@ pub(super) async fn send_heartbeat(Leader { cluster, leadership }: Leader) -> Re
     divergences::check_reply(&cluster, &leadership, &reply).await?;
     cluster.follow_names_timeline(leadership.epoch, &reply).await?;
     cluster.bind_names_group(leadership.epoch, reply.names_group_id).await?;
-    leadership.replicates.store(reply.replicates, Ordering::Relaxed);
+    leadership.replicates.send_replace(reply.replicates);
     leadership.has_patches.send_replace(reply.has_patches);
     leadership.moves_wait.store(reply.moves_wait, Ordering::Relaxed);
     let promises = reply.promises_two_failures == Some(true) || overview.stripes.promises_two_failures();

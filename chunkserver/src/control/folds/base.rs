@@ -44,7 +44,8 @@ impl PartReader {
         let sources = window.clusters.iter().map(|location| links.peers.update_location(location));
         let sources = sources.collect::<Result<_, _>>()?;
         let ResolvedPart { version, offset, size, digest } = window.part.clone();
-        let blob = Blob { links: Arc::clone(links), version, size, digest, ticket: window.ticket.clone(), sources };
+        let ticket = window.ticket.clone();
+        let blob = Blob { links: Arc::clone(links), version, size, digest, ticket, sources, allowance: None };
         let (source, mut page) = blob.manifest(0..1).await?;
         Ok(Self {
             part: window.part.clone(),

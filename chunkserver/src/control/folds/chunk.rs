@@ -8,7 +8,7 @@ use proto::error::RpcError;
 use super::base::PartReader;
 use super::source::FoldSource;
 use super::window::{Window, copy_overlap, relative};
-use crate::control::upload::content::Frames;
+use crate::control::upload::chunk::Frames;
 
 pub(super) struct FoldedChunk {
     source: Arc<FoldSource>,

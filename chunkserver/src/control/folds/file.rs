@@ -1,10 +1,10 @@
 //! Folds one file: chooses the chunk size, finds the chunks that no patch touches, and stores the others.
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::Arc;
 
 use common::ids::{UploadId, VersionId};
 use proto::error::RpcError;
+use proto::files::v1::ChunkLocation;
 use proto::patches::FoldClass;
 use proto::registry::v1::Fold;
 use proto::{CHUNKS_PER_VERSION_MAX, chunk_size};
@@ -15,6 +15,7 @@ use super::source::FoldSource;
 use crate::cluster::api::kept_chunks::Sealer;
 use crate::cluster::store::manifest::ChunkList;
 use crate::control::upload::budget::Budget;
+use crate::control::upload::chunk::{ChunkFailure, ChunkPut, StoredChunk};
 use crate::control::upload::content::Content;
 use crate::control::upload::jobs::cancellation;
 use crate::control::upload::links::Links;
@@ -61,6 +62,7 @@ pub(super) async fn fold(
         path_hint: &fold.path,
         digest: None,
         kept,
+        recovered: Vec::new(),
     };
     let refusal = upload.run(&file, cancellation(order)).await?;
     refusal.map_or(Ok(()), |refused| Err(transfer_error(refused.message)))
@@ -95,12 +97,12 @@ async fn find_unchanged(source: &FoldSource, base: &ChunkList, size: u64) -> Res
 }
 
 impl Content for FoldedFile {
-    type Frames = FoldedChunk;
     const SEALER: Sealer = Sealer::Fold;
     const STORED: &'static str = "fold.stored";
 
-    fn open(&self, _: u32, range: Range<u64>) -> FoldedChunk {
-        FoldedChunk::new(Arc::clone(&self.source), range)
+    async fn store(&self, links: &Links, put: ChunkPut, _: Option<ChunkLocation>) -> Result<StoredChunk, ChunkFailure> {
+        let frames = FoldedChunk::new(Arc::clone(&self.source), put.range.clone());
+        put.send(links, frames).await
     }
 
     fn is_urgent(&self) -> bool {

@@ -1,62 +1,99 @@
-//! Copies one file into this cluster.
+//! Copies one file into this cluster. Runs on the leader.
 //!
 //! The copy keeps the source's chunk size, so that a reader can switch clusters at any chunk.
 //!
-//! Invariant (P3): a put completes only if the bytes match the digest in the source's manifest. The seal checks the
-//! digests of all chunks, kept ones included, against the supernodes' digest.
+//! Invariant (P3): the seal checks the digests of all chunks, kept and recovered ones included, against the supernodes'
+//! digest.
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
-use common::digest::ChunkHasher;
-use common::ids::{Digest, UploadId, VersionId};
+use bytes::Bytes;
+use common::ids::{Digest, Epoch, UploadId, VersionId};
+use common::lifecycle::Upload as UploadState;
 use parking_lot::Mutex;
 use proto::error::RpcError;
 use proto::files::v1 as files;
+use proto::nodes::v1::PullOrder;
 use proto::registry::v1::ClusterCopy;
 use tokio::sync::watch;
 
+use super::order::order_pull;
+use super::puller::Puller;
+use super::recovery::Recovery;
 use crate::cluster::api::kept_chunks::Sealer;
-use crate::cluster::store::origin;
-use crate::control::upload::blob::{Blob, BlobReader};
-use crate::control::upload::budget::Budget;
-use crate::control::upload::content::{Content, Frames};
+use crate::cluster::store::{origin, upload};
+use crate::control::upload::blob::Blob;
+use crate::control::upload::budget::{Budget, STREAMS_MAX};
+use crate::control::upload::chunk::{ChunkFailure, ChunkPut, StoredChunk};
+use crate::control::upload::content::Content;
 use crate::control::upload::jobs::cancellation;
 use crate::control::upload::links::Links;
 use crate::control::upload::{Kept, Upload};
 use crate::peers::reader::LocatedChunk;
-use crate::peers::transfer_error;
+use crate::peers::{Peer, transfer_error};
 
-struct FileCopy {
+/// How long no bytes may arrive from a copy's sources before the copy checks that one of them answers.
+const SOURCE_CHECK_PERIOD: Duration = Duration::from_secs(2);
+
+/// What all copies of one leadership share.
+#[derive(Clone)]
+pub(super) struct CopyContext {
+    pub(super) puller: Arc<Puller>,
+    pub(super) budget: Arc<Budget>,
+    pub(super) arrivals: Arc<Arrivals>,
+    pub(super) epoch: Epoch,
+}
+
+/// Guards a counter for each list of source clusters. It rises whenever bytes arrive for a copy from those clusters.
+pub(super) type Arrivals = Mutex<BTreeMap<Vec<Bytes>, u64>>;
+
+/// The file in the clusters that store it.
+struct Source {
     links: Arc<Links>,
+    arrivals: Arc<Arrivals>,
     /// The supernodes' latest description of the copy, with a renewed ticket.
     order: watch::Receiver<ClusterCopy>,
+}
+
+struct FileCopy {
+    context: CopyContext,
+    source: Source,
+    chunk_bytes: u64,
     /// Guards the replica locations of the first chunk, which are cached until that chunk is read.
     first_chunk: Mutex<Option<LocatedChunk>>,
 }
 
 /// Runs until the copy is published or fails, or the sender of `order` is dropped.
 pub(super) async fn copy(
-    links: Arc<Links>,
-    budget: Arc<Budget>,
+    context: CopyContext,
+    recovery: Recovery,
     order: watch::Receiver<ClusterCopy>,
 ) -> Result<(), RpcError> {
     let ClusterCopy { upload_id, size, copies, similar_version, .. } = *order.borrow();
-    let file = FileCopy { links, order: order.clone(), first_chunk: Mutex::default() };
-    let (source, mut page) = file.blob().manifest(0..1).await?;
+    let id = UploadId::new(upload_id);
+    let links = Arc::clone(&context.puller.links);
+    let row = links.cluster.read_local(move |tables| upload::find(tables, id)).await?;
+    if row.is_some_and(|row| row.state == UploadState::Sealed) {
+        // An earlier leader has sealed it. The supernodes would abort it unless it counts as running until its outcome.
+        cancellation(order).await;
+        return Ok(());
+    }
+    let recovered = recovery.await.get(&id).cloned().unwrap_or_default();
+    let source = Source { links: Arc::clone(&links), arrivals: Arc::clone(&context.arrivals), order };
+    let (peer, mut page) = Box::pin(source.first_page()).await?;
     common::fail::point("replication.located");
-    let kept = file.find_kept(VersionId::new(similar_version), &page).await?;
+    let kept = source.find_kept(VersionId::new(similar_version), &page).await?;
     // A restored cluster looks for kept chunks among the versions with the same path.
     let path_hint = match kept {
-        Some(Kept { version, .. }) => {
-            file.links.cluster.read_local(move |tables| origin::path_of(tables, version)).await?
-        }
+        Some(Kept { version, .. }) => links.cluster.read_local(move |tables| origin::path_of(tables, version)).await?,
         None => String::new(),
     };
+    let budget = Arc::clone(&context.budget);
     let upload = Upload {
-        links: &file.links,
+        links: &links,
         budget: &budget,
-        id: UploadId::new(upload_id),
+        id,
         size,
         chunk_bytes: page.chunk_bytes,
         // The higher of the bucket's and the source's factors, because the copy may replace the source (P1).
@@ -64,17 +101,71 @@ pub(super) async fn copy(
         path_hint: &path_hint,
         digest: Some(Digest::try_from(page.digest.as_ref()).map_err(transfer_error)?),
         kept,
+        recovered,
     };
-    *file.first_chunk.lock() = page.chunks.pop().map(|chunk| (source, chunk));
-    let refusal = upload.run(&file, cancellation(order)).await?;
+    let first_chunk = Mutex::new(page.chunks.pop().map(|chunk| (peer, chunk)));
+    let file = FileCopy { context, source, chunk_bytes: page.chunk_bytes, first_chunk };
+    let refusal = upload.run(&file, Box::pin(file.source.wait_until_gone())).await?;
     refusal.map_or(Ok(()), |refused| Err(transfer_error(refused.message)))
 }
 
-impl FileCopy {
+impl Source {
     fn blob(&self) -> Blob {
         let ClusterCopy { version, size, digest, ticket, sources, .. } = self.order.borrow().clone();
         let sources = sources.iter().filter_map(|id| self.links.peers.get(id)).collect();
-        Blob { links: Arc::clone(&self.links), version, size, digest, ticket, sources }
+        Blob { links: Arc::clone(&self.links), version, size, digest, ticket, sources, allowance: None }
+    }
+
+    /// Waits for the next ticket. The sources may refuse the current one while the supernodes elect a leader.
+    async fn wait_for_renewal(&self) {
+        let mut order = self.order.clone();
+        order.mark_unchanged();
+        // An error means that the copy is cancelled.
+        let _ = order.changed().await;
+    }
+
+    /// Fetches the manifest of the first chunk. Fails only if the sources also fail with a renewed ticket.
+    async fn first_page(&self) -> Result<(Arc<Peer>, files::GetManifestReply), RpcError> {
+        if let Ok(found) = self.blob().manifest(0..1).await {
+            return Ok(found);
+        }
+        self.wait_for_renewal().await;
+        self.blob().manifest(0..1).await
+    }
+
+    fn record_arrival(&self) {
+        let sources = self.order.borrow().sources.clone();
+        *self.arrivals.lock().entry(sources).or_default() += 1;
+    }
+
+    fn count_arrivals(&self) -> u64 {
+        let sources = self.order.borrow().sources.clone();
+        self.arrivals.lock().get(&sources).copied().unwrap_or(0)
+    }
+
+    /// Completes when the copy is cancelled, or no source answers. The copy then leaves its slots at once, whereas its
+    /// chunks would queue for them, and time out one after the other.
+    async fn wait_until_gone(&self) -> RpcError {
+        let silence = async {
+            loop {
+                let before = self.count_arrivals();
+                self.links.cluster.clock.sleep(SOURCE_CHECK_PERIOD).await;
+                if self.count_arrivals() != before {
+                    continue;
+                }
+                // On a congested link, the request can time out while the chunks still arrive.
+                if let Err(error) = Box::pin(self.first_page()).await
+                    && self.count_arrivals() == before
+                {
+                    return error;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            error = cancellation(self.order.clone()) => error,
+            error = silence => error,
+        }
     }
 
     /// Finds the chunks of `file` that this cluster already has in `version`.
@@ -100,34 +191,47 @@ impl FileCopy {
 }
 
 impl Content for FileCopy {
-    type Frames = CopiedChunk;
     const SEALER: Sealer = Sealer::Copy;
     const STORED: &'static str = "replication.stored";
+    const CHUNKS_AT_ONCE_MAX: usize = STREAMS_MAX;
 
-    fn open(&self, index: u32, range: Range<u64>) -> CopiedChunk {
-        let blob = self.blob();
-        let length = range.end - range.start;
-        let located = self.first_chunk.lock().take_if(|_| index == 0);
-        CopiedChunk { reader: blob.read(index, 0..length, located), blob, length }
+    async fn store(
+        &self,
+        links: &Links,
+        put: ChunkPut,
+        earlier: Option<files::ChunkLocation>,
+    ) -> Result<StoredChunk, ChunkFailure> {
+        let located = match earlier {
+            Some(location) => Some((links.own_cluster()?, location)),
+            None => self.first_chunk.lock().take_if(|_| put.plan.index == 0),
+        };
+        let (peer, location) = located.unzip();
+        let Blob { version, size, digest, ticket, sources, .. } = self.source.blob();
+        let order = PullOrder {
+            plan: Some(put.plan),
+            path_hint: put.path_hint,
+            urgent: self.is_urgent(),
+            version,
+            size,
+            digest,
+            ticket,
+            chunk_bytes: self.chunk_bytes,
+            sources: sources.iter().map(|source| source.location()).collect(),
+            location,
+            located_in: peer.map(|peer| peer.id.bytes().to_vec()).unwrap_or_default().into(),
+        };
+        order_pull(&self.context.puller, order, || self.source.record_arrival()).await
     }
 
     fn is_urgent(&self) -> bool {
-        self.order.borrow().urgent
-    }
-}
-
-struct CopiedChunk {
-    blob: Blob,
-    reader: BlobReader,
-    length: u64,
-}
-
-impl Frames for CopiedChunk {
-    async fn read(&mut self, frame: &mut Vec<u8>) -> Result<(), RpcError> {
-        self.reader.read_frame(frame).await
+        self.source.order.borrow().urgent
     }
 
-    fn verify(&self, hasher: &ChunkHasher) -> Result<(), RpcError> {
-        self.blob.verify(&self.reader, self.length, hasher)
+    async fn wait_for_retry(&self) {
+        self.source.wait_for_renewal().await;
+    }
+
+    fn has_successor(&self) -> bool {
+        self.source.links.cluster.group.epoch() != Some(self.context.epoch)
     }
 }

@@ -8,6 +8,7 @@ use common::digest::ChunkHasher;
 use proto::error::RpcError;
 use proto::files::v1 as files;
 
+use super::allowance::Allowance;
 use super::links::Links;
 use crate::peers::reader::{ChunkReader, LocatedChunk, Sources};
 use crate::peers::{Peer, transfer_error};
@@ -22,6 +23,8 @@ pub(crate) struct Blob {
     pub(crate) ticket: Bytes,
     /// Best first.
     pub(crate) sources: Vec<Arc<Peer>>,
+    /// Paces the reads of a pull. Without it, the reader must be the leader, which applies the limit directly.
+    pub(crate) allowance: Option<Arc<Allowance>>,
 }
 
 impl Blob {
@@ -84,8 +87,13 @@ impl Sources for BlobSources {
 
     async fn received(&mut self, bytes: u64) {
         self.untried = self.blob.sources.clone().into();
-        if !self.is_local {
-            self.blob.links.throttle(bytes).await;
+        if self.is_local {
+            return;
+        }
+        self.blob.links.cluster.metrics.replication_bytes.inc_by(bytes);
+        match &self.blob.allowance {
+            Some(allowance) => allowance.consume(bytes).await,
+            None => self.blob.links.throttle(bytes).await,
         }
     }
 }

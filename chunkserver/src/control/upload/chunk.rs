@@ -1,9 +1,13 @@
 //! Streams one chunk to the nodes that this cluster has planned for it.
+//!
+//! Invariant (P3): a put completes only after [`Frames::verify`] has passed, so no node keeps a chunk that failed it.
+use std::ops::Range;
 use std::sync::Arc;
 
 use common::digest::ChunkHasher;
 use common::error::chain;
 use common::ids::{AttemptId, Digest, NodeId};
+use common::task;
 use common::units::BLOCK_BYTES;
 use proto::bulk::blocks;
 use proto::bulk::dial::Target;
@@ -13,28 +17,47 @@ use proto::bulk::pipeline::{PIPELINED_BYTES_MAX, SmallPut};
 use proto::bulk::receipt::Receipt;
 use proto::error::RpcError;
 use proto::files::v1 as files;
+use tokio_util::task::AbortOnDropHandle;
 
-use super::content::Frames;
+use super::links::Links;
 use crate::peers::{Peer, transfer_error};
 
-pub(super) struct ChunkPut {
-    /// The chunk's offset in the file.
-    pub(super) offset: u64,
-    pub(super) length: u64,
-    pub(super) plan: files::ChunkPlan,
-    pub(super) path_hint: String,
+/// The bytes of one chunk.
+pub(crate) trait Frames: Send + 'static {
+    /// Replaces `frame` with the next `DATA_BYTES_MAX` bytes, or with the rest of the chunk, which may be empty.
+    fn read(&mut self, frame: &mut Vec<u8>) -> impl Future<Output = Result<(), RpcError>> + Send;
+
+    /// Checks the whole chunk before its put completes.
+    fn verify(&self, _: &ChunkHasher) -> Result<(), RpcError> {
+        Ok(())
+    }
 }
 
-pub(super) struct StoredChunk {
-    pub(super) receipt: Receipt,
-    /// For the first chunk: the digest of a file that has no other.
+pub(crate) struct ChunkPut {
+    /// The chunk's bytes in the file.
+    pub(crate) range: Range<u64>,
+    pub(crate) plan: files::ChunkPlan,
+    pub(crate) path_hint: String,
+}
+
+#[derive(Clone)]
+pub(crate) struct StoredChunk {
+    pub(crate) receipt: Receipt,
+    /// For the first chunk, if this node has hashed it: the digest of a file that has no other.
     pub(super) single_digest: Option<Digest>,
 }
 
-pub(super) struct ChunkFailure {
-    pub(super) error: RpcError,
+impl From<Receipt> for StoredChunk {
+    fn from(receipt: Receipt) -> Self {
+        Self { receipt, single_digest: None }
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct ChunkFailure {
+    pub(crate) error: RpcError,
     /// The node of this cluster that failed to store the chunk.
-    pub(super) node: Option<NodeId>,
+    pub(crate) node: Option<NodeId>,
 }
 
 impl From<RpcError> for ChunkFailure {
@@ -50,8 +73,16 @@ impl From<DataError> for ChunkFailure {
 }
 
 impl ChunkPut {
-    pub(super) async fn run(self, own: Arc<Peer>, mut frames: impl Frames) -> Result<StoredChunk, ChunkFailure> {
-        let Self { offset, length, plan, path_hint } = self;
+    /// Sends `frames` from this node, on the threads of the data plane. Dropping the future cancels the put.
+    pub(crate) async fn send(self, links: &Links, frames: impl Frames) -> Result<StoredChunk, ChunkFailure> {
+        let task = links.data.spawn(task::boxed(self.run(links.own_cluster()?, frames)));
+        AbortOnDropHandle::new(task).await.map_err(transfer_error)?
+    }
+
+    async fn run(self, own: Arc<Peer>, mut frames: impl Frames) -> Result<StoredChunk, ChunkFailure> {
+        let Self { range, plan, path_hint } = self;
+        let offset = range.start;
+        let length = range.end - range.start;
         let attempt = AttemptId::try_from(plan.attempt.as_ref()).map_err(transfer_error)?;
         let primary = plan.primary.unwrap_or_default();
         let target = Target { node: NodeId::new(primary.node_id), address: primary.data };

@@ -7,6 +7,8 @@ use proto::error::RpcError;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use crate::peers::transfer_error;
+
 /// By upload id. `O` is the supernodes' description of an upload.
 #[derive(Default)]
 pub(crate) struct Jobs<O>(BTreeMap<u64, Job<O>>);
@@ -51,6 +53,7 @@ impl<O> Jobs<O> {
 }
 
 /// Completes when the job that receives `order` is cancelled.
-pub(crate) async fn cancellation<O>(mut order: watch::Receiver<O>) {
+pub(crate) async fn cancellation<O>(mut order: watch::Receiver<O>) -> RpcError {
     while order.changed().await.is_ok() {}
+    transfer_error("the upload was cancelled")
 }

@@ -3,14 +3,16 @@
 //!
 //! Invariant (P1): the supernodes keep the source until they publish the upload, so a failure at any step loses
 //! nothing. The leader keeps no durable state.
+pub(super) mod allowance;
 pub(super) mod blob;
 pub(super) mod budget;
-mod chunk;
+pub(super) mod chunk;
 pub(super) mod content;
 pub(super) mod jobs;
 pub(crate) mod links;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,21 +21,22 @@ use common::digest;
 use common::error::Kind;
 use common::ids::{Digest, UploadId, VersionId};
 use common::retry::Schedule;
-use common::task;
 use futures::stream::{self, StreamExt};
+use proto::bulk::receipt::Receipt;
 use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as files;
 use proto::files::v1::seal_reply::Outcome;
 use proto::ticket::{self, Body, Purpose};
-use tokio_util::task::AbortOnDropHandle;
+use tokio::sync::Semaphore;
 
 use crate::cluster::api::{
     abandon::abandon,
+    locate_chunk::locate_chunk,
     plan_chunks::{AVOID_NODES_MAX, plan_chunks},
     seal::seal_as,
 };
 use crate::peers::transfer_error;
-use budget::{Budget, STREAMS_MAX};
+use budget::Budget;
 use chunk::{ChunkFailure, ChunkPut, StoredChunk};
 use content::Content;
 use links::Links;
@@ -64,23 +67,36 @@ pub(super) struct Upload<'a> {
     /// The digest that the content must have, if it is known.
     pub(super) digest: Option<Digest>,
     pub(super) kept: Option<Kept>,
+    /// The chunks that an earlier leader has stored for this upload.
+    pub(super) recovered: Vec<Receipt>,
+}
+
+/// A chunk that has yet to be stored.
+struct MissingChunk {
+    index: u32,
+    /// A receipt that the seal has not accepted. Some of its replicas may still be readable.
+    earlier: Option<Receipt>,
+    /// The node that has failed the latest attempt.
+    avoid_nodes: Vec<u64>,
+    /// The primaries of all failed attempts. One of them may be unable to reach the content's source.
+    tried_primaries: Vec<u64>,
 }
 
 impl Upload<'_> {
-    /// Stores and seals `content`, unless `cancelled` completes first. Returns the supernodes' refusal, if any. An
+    /// Stores and seals `content`, unless `interrupted` completes first. Returns the supernodes' refusal, if any. An
     /// upload that is no longer needed does not count as refused.
     pub(super) async fn run(
         &self,
         content: &impl Content,
-        cancelled: impl Future<Output = ()>,
+        interrupted: impl Future<Output = RpcError>,
     ) -> Result<Option<files::Refused>, RpcError> {
         let outcome = tokio::select! {
             biased;
             outcome = Box::pin(self.store_and_seal(content)) => outcome,
-            () = cancelled => Err(transfer_error("the upload was cancelled")),
+            error = interrupted => Err(error),
             error = self.keep_alive() => Err(error),
         };
-        if outcome.is_err() {
+        if outcome.is_err() && !content.has_successor() {
             let request = files::AbandonRequest { ticket: Bytes::new(), upload_id: self.id.get() };
             // Ignore errors. A sealed upload cannot be abandoned, and will be published or refused. If the call fails
             // for another reason, the upload expires.
@@ -106,17 +122,27 @@ impl Upload<'_> {
         if count > proto::CHUNKS_PER_VERSION_MAX {
             return Err(transfer_error("the file has too many chunks"));
         }
+        let recovered = self.recovered.iter().map(|it| (it.statement.index, StoredChunk::from(it.clone())));
+        let mut stored: BTreeMap<u32, StoredChunk> = recovered.collect();
         let mut kept = self.kept.clone().map(|kept| kept.digests).unwrap_or_default();
+        kept.retain(|index, _| !stored.contains_key(index));
         // A restored cluster finds a version only by the chunks that were written for it.
         if kept.len() == count as usize {
             kept.pop_last();
         }
-        let mut missing: Vec<u32> = (0..count).filter(|index| !kept.contains_key(index)).collect();
-        let mut stored = BTreeMap::new();
+        let mut missing: Vec<u32> =
+            (0..count).filter(|it| !kept.contains_key(it) && !stored.contains_key(it)).collect();
+        // Only one chunk of an upload queues for the budget, so that uploads take turns whatever their sizes.
+        let queue = Semaphore::new(1);
         let mut resends = 0;
         loop {
-            let chunks = stream::iter(std::mem::take(&mut missing)).map(|index| self.store_chunk(content, index));
-            let mut chunks = chunks.buffer_unordered(STREAMS_MAX);
+            let mut wanted = Vec::new();
+            for index in std::mem::take(&mut missing) {
+                let earlier = stored.remove(&index).map(|chunk| chunk.receipt);
+                wanted.push(MissingChunk { index, earlier, avoid_nodes: Vec::new(), tried_primaries: Vec::new() });
+            }
+            let chunks = stream::iter(wanted).map(|chunk| self.store_chunk(content, &queue, chunk));
+            let mut chunks = chunks.buffer_unordered(C::CHUNKS_AT_ONCE_MAX);
             while let Some(chunk) = chunks.next().await.transpose()? {
                 kept.remove(&chunk.receipt.statement.index);
                 stored.insert(chunk.receipt.statement.index, chunk);
@@ -154,38 +180,60 @@ impl Upload<'_> {
         }
     }
 
-    async fn store_chunk(&self, content: &impl Content, index: u32) -> Result<StoredChunk, RpcError> {
+    async fn store_chunk(
+        &self,
+        content: &impl Content,
+        queue: &Semaphore,
+        mut chunk: MissingChunk,
+    ) -> Result<StoredChunk, RpcError> {
         let cluster = &self.links.cluster;
+        let offset = u64::from(chunk.index) * self.chunk_bytes;
+        let length = self.size.saturating_sub(offset).min(self.chunk_bytes);
         let mut attempts = ATTEMPTS.start();
-        let mut avoid_nodes = Vec::new();
         loop {
-            let ChunkFailure { error, node } = match self.try_chunk(content, index, avoid_nodes).await {
+            let turn = queue.acquire().await.map_err(transfer_error)?;
+            let room = self.budget.admit(length, content.is_urgent()).await?;
+            drop(turn);
+            let outcome = Box::pin(self.try_chunk(content, &mut chunk, offset..offset + length)).await;
+            drop(room);
+            let ChunkFailure { error, node } = match outcome {
                 Ok(stored) => return Ok(stored),
                 Err(failure) if failure.error.kind == Kind::Full => return Err(failure.error),
                 Err(failure) => failure,
             };
-            avoid_nodes = node.iter().map(|node| node.get()).collect();
+            chunk.avoid_nodes = node.iter().map(|node| node.get()).collect();
             cluster.clock.sleep(attempts.next(&cluster.random, error.retry_after).ok_or(error)?).await;
+            if node.is_none() {
+                content.wait_for_retry().await;
+            }
         }
     }
 
     async fn try_chunk(
         &self,
         content: &impl Content,
-        index: u32,
-        avoid_nodes: Vec<u64>,
+        chunk: &mut MissingChunk,
+        range: Range<u64>,
     ) -> Result<StoredChunk, ChunkFailure> {
-        let offset = u64::from(index) * self.chunk_bytes;
-        let length = self.size.saturating_sub(offset).min(self.chunk_bytes);
-        let _memory = self.budget.admit(length, content.is_urgent()).await?;
-        let own = self.links.own_cluster()?;
-        let avoid_primaries = own.pool.outages().keys().take(AVOID_NODES_MAX).map(|node| node.get()).collect();
-        let request = files::ChunkRequest { index, length_hint: Some(length), avoid_nodes, avoid_primaries };
+        let mut avoid_primaries = chunk.tried_primaries.clone();
+        avoid_primaries.extend(self.links.own_cluster()?.pool.outages().keys().map(|node| node.get()));
+        avoid_primaries.truncate(AVOID_NODES_MAX);
+        let request = files::ChunkRequest {
+            index: chunk.index,
+            length_hint: Some(range.end - range.start),
+            avoid_nodes: chunk.avoid_nodes.clone(),
+            avoid_primaries,
+        };
         let plan = self.plan(vec![request]).await?.pop().unwrap_or_default();
-        let put = ChunkPut { offset, length, plan, path_hint: self.path_hint.to_owned() };
-        let frames = content.open(index, offset..offset + length);
-        let task = self.links.data.spawn(task::boxed(put.run(own, frames)));
-        AbortOnDropHandle::new(task).await.map_err(transfer_error)?
+        chunk.tried_primaries.extend(plan.primary.as_ref().map(|primary| primary.node_id));
+        let earlier = self.locate(chunk.earlier.as_ref()).await;
+        content.store(self.links, ChunkPut { range, plan, path_hint: self.path_hint.to_owned() }, earlier).await
+    }
+
+    async fn locate(&self, receipt: Option<&Receipt>) -> Option<files::ChunkLocation> {
+        let receipt = Some(files::ChunkReceipt::from(receipt?));
+        let request = files::LocateChunkRequest { ticket: Bytes::new(), upload_id: self.id.get(), receipt };
+        locate_chunk(Arc::clone(&self.links.cluster), request, self.ticket()).await.ok()
     }
 
     async fn plan(&self, chunks: Vec<files::ChunkRequest>) -> Result<Vec<files::ChunkPlan>, RpcError> {

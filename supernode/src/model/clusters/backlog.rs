@@ -2,19 +2,23 @@
 
 use common::ids::{UploadId, VersionId};
 use common::time::ClusterTime;
+use consensus::level_of_tables;
 use raft_server::row::{self, TableRow, sql};
 use rusqlite::Connection;
 
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::condition;
+use crate::model::levels;
 use crate::model::upgrade::added::AddedAt;
 use crate::model::upgrade::old_levels;
 
 const TABLES: AddedAt = AddedAt(old_levels::REPLICATION);
 
-/// How many files a cluster copies at once. The same number of additional slots is reserved for held uploads, whose
+/// How many large files a cluster copies at once. As many additional slots are reserved for held uploads, whose
 /// publication waits for a copy (see `held.rs`). Held uploads therefore never queue behind background copies.
-const RUNNING_MAX: usize = 32;
+pub(crate) const SLOTS_MIN: u32 = 32;
+/// The slots for small files. Each copy takes several round trips between the sites, whatever its size.
+const SLOTS_MAX: u32 = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TaskKind {
@@ -97,11 +101,22 @@ pub(crate) fn remove(tables: &Connection, version: VersionId) -> rusqlite::Resul
 /// The copies that `target` is making.
 pub(crate) fn running(tables: &Connection, target: ClusterNumber) -> rusqlite::Result<Vec<Task>> {
     let query = "SELECT * FROM backlog WHERE target = ?1 AND upload_id IS NOT NULL ORDER BY upload_id LIMIT ?2";
-    row::all(tables, query, (sql(target), 2 * RUNNING_MAX as u32))
+    row::all(tables, query, (sql(target), 2 * SLOTS_MAX))
 }
 
-/// The copies that `target` should begin now.
-pub(crate) fn due(tables: &Connection, target: ClusterNumber, now: ClusterTime) -> rusqlite::Result<Vec<Task>> {
+/// The value of `LeaseCopies::slots` that every member can apply.
+pub(crate) fn slots(tables: &Connection) -> rusqlite::Result<u32> {
+    Ok(if level_of_tables(tables)? >= levels::SITES { SLOTS_MAX } else { 0 })
+}
+
+/// The copies that `target` may begin now, if it has that many `slots`.
+pub(crate) fn due(
+    tables: &Connection,
+    target: ClusterNumber,
+    slots: u32,
+    now: ClusterTime,
+) -> rusqlite::Result<Vec<Task>> {
+    let slots = slots.clamp(SLOTS_MIN, SLOTS_MAX) as usize;
     let clusters = condition::all(tables)?;
     if !clusters.iter().any(|one| one.number == target && one.accepts_copies()) {
         return Ok(Vec::new());
@@ -109,7 +124,7 @@ pub(crate) fn due(tables: &Connection, target: ClusterNumber, now: ClusterTime) 
     let query = "SELECT * FROM backlog WHERE target = ?1 AND source = ?2 AND held = ?3 AND due_millis <= ?4
                  AND upload_id IS NULL ORDER BY due_millis, version_id LIMIT ?5";
     let (running, mut chosen) = (running(tables, target)?.len(), Vec::new());
-    for (held, slots) in [(true, 2 * RUNNING_MAX), (false, RUNNING_MAX)] {
+    for (held, slots) in [(true, 2 * slots), (false, slots)] {
         let free = slots.saturating_sub(running + chosen.len());
         let mut waiting: Vec<Task> = Vec::new();
         for source in clusters.iter().filter(|one| one.reports) {

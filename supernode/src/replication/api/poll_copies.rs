@@ -43,10 +43,14 @@ pub(crate) async fn handle(call: Call, request: wire::PollCopiesRequest) -> Resu
     }
     let target = context.registered_cluster(ours, id).await?.number;
     context.copies.record(id, request.received_bytes, &request.error, context.clock.now());
+    if request.resumes {
+        return reply(context, target).await;
+    }
     let (mut running, now) = (request.running, context.now());
     running.extend(context.read_local(move |tables| Ok(uploads_to_keep_open(tables, target, now)?)).await?);
     if wait_for_work(context, target, &running).await? {
-        let command = log::LeaseCopies { cluster_id: request.cluster_id, running };
+        let slots = context.read_local(|tables| Ok(backlog::slots(tables)?)).await?;
+        let command = log::LeaseCopies { cluster_id: request.cluster_id, running, slots };
         context.propose_in(ours, Command::LeaseCopies(command)).await?;
         common::fail::point("replication.leased");
     }

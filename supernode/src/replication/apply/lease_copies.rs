@@ -1,13 +1,13 @@
 //! Assigns (leases) cross-cluster copy tasks to a cluster. Aborts its failed tasks, and opens uploads for new tasks.
 //!
 //! A lease has no timer. Instead, each request from the cluster's leader lists the copies that it is making, and
-//! unlisted copies fail. The copies of a former leader therefore fail at the new leader's first request.
+//! unlisted copies fail. A new leader first asks which copies its predecessor has left, and continues them.
 
 use std::time::Duration;
 
 use common::lifecycle::Session as State;
 use common::time::ClusterTime;
-use consensus::{FeatureLevel, SpaceUse};
+use consensus::SpaceUse;
 use proto::names_log::v1 as log;
 use rusqlite::Connection;
 
@@ -17,6 +17,7 @@ use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::reconcile::Reconciler;
 use crate::model::command::{ApplyResult, DONE, Declaration, Effects, LogCommand};
 use crate::model::fields::cluster;
+use crate::model::levels;
 use crate::model::uploads::session::{self, End, UploadSession};
 use crate::uploads::apply::open_upload::open_internal;
 
@@ -26,11 +27,15 @@ const BACKOFF_FIRST: Duration = Duration::from_millis(500);
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// How often the sessions of running copies are renewed, so that they do not expire.
 const RENEWAL_PERIOD: Duration = Duration::from_secs(10);
+/// Background copies take more than [`backlog::SLOTS_MIN`] slots only while the running ones are smaller than this in
+/// total. Many large copies at once would be no faster, and each would finish later.
+const SMALL_COPIES_BYTES_MAX: u64 = 256 << 20;
 
 impl LogCommand for log::LeaseCopies {
     fn declare(&self) -> Declaration<'_> {
-        let Self { cluster_id: _, running: _ } = self;
-        Declaration::without_record(FeatureLevel::FIRST, SpaceUse::Concludes, [], Effects::WATCHED)
+        let Self { cluster_id: _, running: _, slots } = self;
+        let level = levels::needed_if(*slots > 0, levels::SITES);
+        Declaration::without_record(level, SpaceUse::Concludes, [], Effects::WATCHED)
     }
 
     fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
@@ -49,7 +54,7 @@ impl LogCommand for log::LeaseCopies {
             backlog::set(at.tables, Task { upload: None, due, failures: task.failures.saturating_add(1), ..task })?;
             reconciler.reconcile(task.version)?;
         }
-        for task in backlog::due(at.tables, cluster.number, at.now)? {
+        for task in choose_due(at.tables, cluster.number, self.slots, at.now)? {
             backlog::set(at.tables, Task { upload: Some(open_internal(at, &cluster)?), ..task })?;
         }
         Ok(DONE)
@@ -69,7 +74,23 @@ pub(crate) fn is_needed(
             return Ok(true);
         }
     }
-    Ok(!backlog::due(tables, target, now)?.is_empty())
+    Ok(!choose_due(tables, target, backlog::slots(tables)?, now)?.is_empty())
+}
+
+/// The copies that `target` should begin now.
+fn choose_due(tables: &Connection, target: ClusterNumber, slots: u32, now: ClusterTime) -> rusqlite::Result<Vec<Task>> {
+    let running = backlog::running(tables, target)?;
+    let mut count = running.len();
+    let mut bytes = running.iter().map(|task| task.size_bytes).fold(0, u64::saturating_add);
+    let mut chosen = Vec::new();
+    for task in backlog::due(tables, target, slots, now)? {
+        if task.held || count < backlog::SLOTS_MIN as usize || bytes < SMALL_COPIES_BYTES_MAX {
+            count += 1;
+            bytes = bytes.saturating_add(task.size_bytes);
+            chosen.push(task);
+        }
+    }
+    Ok(chosen)
 }
 
 fn open_session(tables: &Connection, task: Task) -> rusqlite::Result<Option<UploadSession>> {

@@ -56,7 +56,7 @@ pub fn replicate(draw: &Draw) -> Body {
             let verdicts = Vec::from_iter(draw.maybe(20, verdict));
             Body::PlanCopies(log::PlanCopies { conditions: CLUSTERS.map(condition).into(), scan_limit: 100, verdicts })
         }
-        _ => Body::LeaseCopies(log::LeaseCopies { cluster_id, running: Vec::new() }),
+        _ => Body::LeaseCopies(log::LeaseCopies { cluster_id, running: Vec::new(), slots: draw.one_of([0, 256]) }),
     }
 }
 
