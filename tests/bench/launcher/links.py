@@ -48,6 +48,10 @@ class Links(NamedTuple):
             if self.server_mbits[server] < self.client_mbit
         ]
 
+    def limit_copy(self) -> float:
+        """The receiving cluster has the same links as the servers. They carry every replica once."""
+        return self.limit_write(len(self.server_mbits))
+
     def limit_repair(self) -> float:
         """The last server is dead."""
         return convert_to_payload_rate(sum(self.server_mbits[:-1]))

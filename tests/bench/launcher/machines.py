@@ -49,6 +49,18 @@ class Dbfs(System):
     TITLE = "DBFS"
 
     def start(self) -> None:
+        self.start_servers()
+        first = self.servers[0]
+        for client in self.clients:
+            client.env |= {
+                "DBFS_ENDPOINTS": f"{first.address}:7001",
+                "DBFS_CA": str(first.directory / "state/ca.pem"),
+                "DBFS_ACCESS_KEY_ID": ACCESS_KEY_ID,
+                "DBFS_SECRET_ACCESS_KEY": SECRET_ACCESS_KEY,
+            }
+            client.mount(self.build, "mount", "/admin", "mnt")
+
+    def start_servers(self) -> None:
         first, *others = self.servers
         first.env |= {
             "DBFS_ADMIN_PASSWORD": "scale-out password",
@@ -64,14 +76,6 @@ class Dbfs(System):
         wait_for("a healthy installation", lambda: first.run(self.build, "status").startswith("healthy"))
         if not self.read_elections(self.servers):
             raise Failure("cannot count elections: the servers' logs do not name the first leader")
-        for client in self.clients:
-            client.env |= {
-                "DBFS_ENDPOINTS": f"{first.address}:7001",
-                "DBFS_CA": str(first.directory / "state/ca.pem"),
-                "DBFS_ACCESS_KEY_ID": ACCESS_KEY_ID,
-                "DBFS_SECRET_ACCESS_KEY": SECRET_ACCESS_KEY,
-            }
-            client.mount(self.build, "mount", "/admin", "mnt")
 
     def start_server(self, host: Machine, *flags: str) -> None:
         server = [self.build, "server", "--data", "state"]
@@ -79,7 +83,7 @@ class Dbfs(System):
         host.start(*server, *settings, *flags, is_ready=lambda: host.run(*server, "--check") is not None)
 
     def read_elections(self, servers: list[Machine]) -> set[str]:
-        logs = [log for server in servers for log in server.directory.glob("state/logs/*")]
+        logs = [log for server in servers for log in (server.log, *server.directory.glob("state/logs/*"))]
         lines = (line for log in logs for line in log.read_text(errors="replace").splitlines())
         return {line for line in lines if "this member is now the leader" in line}
 

@@ -37,12 +37,17 @@ class Machine(Host):
     def connect(self, mbit: float) -> None:
         wait_for("a namespace", lambda: read_namespace(self.anchor.pid, "uts") != read_namespace("self", "uts"))
         self.namespace = read_namespace(self.anchor.pid, "net")
-        shape = f"root tbf rate {mbit:f}mbit burst 32k latency 40ms"
         run("ip", "link", "add", self.name, "type", "veth", "peer", "name", "eth0", "netns", str(self.anchor.pid))
         run("ip", "link", "set", self.name, "master", "br0", "up")
-        run("tc", "qdisc", "add", "dev", self.name, *shape.split())
         self.run("sh", "-c", f"hostname {self.name} && ip link set lo up && ip addr add {self.address}/24 dev eth0")
-        self.run("sh", "-c", f"ip link set eth0 up && tc qdisc add dev eth0 {shape}")
+        self.run("ip", "link", "set", "eth0", "up")
+        self.shape(mbit)
+
+    def shape(self, mbit: float) -> None:
+        """Sets the rate of the link, in each direction."""
+        discipline = f"root tbf rate {mbit:f}mbit burst 32k latency 40ms".split()
+        run("tc", "qdisc", "replace", "dev", self.name, *discipline)
+        self.run("tc", "qdisc", "replace", "dev", "eth0", *discipline)
 
     def wrap(self, command: Sequence[str | Path]) -> Sequence[str | Path]:
         return ["nsenter", "-t", str(self.anchor.pid), "-n", "-u", *command]

@@ -16,6 +16,7 @@ from pathlib import Path
 # For `launcher`.
 sys.path.append(str(Path(__file__).resolve().parent.parent))
 
+from copies import TwoClusters, time_copy
 from launcher.commands import FAILURES, defer_stop_signals, exit_on_failure, run
 from launcher.links import Links
 from launcher.machines import Dbfs, System
@@ -23,7 +24,7 @@ from launcher.network import Network
 from options import SYSTEMS, parse_options
 from report import Column, print_table
 from timing import Result, time_repair, time_transfer
-from workloads import Input, plan_transfers
+from workloads import COPY_ROWS, ROWS, Input, plan_transfers
 
 
 def measure_rows(system: System, given: Input, rows: set[str], columns: dict[int, Column]) -> None:
@@ -53,6 +54,12 @@ def measure_rows(system: System, given: Input, rows: set[str], columns: dict[int
         measure_row(last, "repair", partial(time_repair, system), counts_elections=not has_victim_led)
 
 
+def plan_links(servers: int, options: argparse.Namespace) -> Links:
+    fast = [options.mbit] * (servers - options.slow_servers)
+    slow = [options.mbit / options.slow_factor] * options.slow_servers
+    return Links(options.mbit, fast + slow)
+
+
 def measure_installation(
     kind: type[System], servers: int, options: argparse.Namespace, given: Input, scratch: Path
 ) -> list[Column]:
@@ -61,12 +68,10 @@ def measure_installation(
         clients: Column(f"{title}, {clients} {'client' if clients == 1 else 'clients'}")
         for clients in options.clients or [servers]
     }
-    fast = [options.mbit] * (servers - options.slow_servers)
-    slow = [options.mbit / options.slow_factor] * options.slow_servers
     directory = scratch / f"{kind.TITLE.lower()}-{servers}"
     print(f"starting {title}", file=sys.stderr)
     with contextlib.closing(Network(directory)) as network:
-        system = kind(network, Links(options.mbit, fast + slow), max(columns), options.build)
+        system = kind(network, plan_links(servers, options), max(columns), options.build)
         begun = time.monotonic()
         try:
             system.start()
@@ -81,12 +86,38 @@ def measure_installation(
     return list(columns.values())
 
 
+def measure_copies(servers: int, options: argparse.Namespace, given: Input, scratch: Path) -> Column:
+    column = Column(f"DBFS, 2 clusters of {servers} nodes")
+    directory = scratch / f"copies-{servers}"
+    print(f"starting {column.title}", file=sys.stderr)
+    with contextlib.closing(Network(directory)) as network:
+        system = TwoClusters(network, plan_links(servers, options), options.build, servers * given.size)
+        row = "start"
+        try:
+            system.start()
+            hosts = system.servers + system.receivers
+            column.elections = 0
+            for row in (row for row in COPY_ROWS if row in options.rows):
+                elections = system.read_elections(hosts)
+                column.record_result(row, time_copy(system, row))
+                column.record_elections(row, len(system.read_elections(hosts) - elections))
+        except FAILURES as failure:
+            # The backlog of a failed row would distort the next one.
+            column.record_failure(row, failure)
+    if not options.keep:
+        run("rm", "-rf", "--one-file-system", directory)
+    return column
+
+
 def measure(options: argparse.Namespace, scratch: Path) -> list[Column]:
     given = Input(scratch, options.mib)
     columns = []
     for servers in options.servers:
         for name in options.systems:
-            columns += measure_installation(SYSTEMS[name], servers, options, given, scratch)
+            if options.rows.intersection(ROWS):
+                columns += measure_installation(SYSTEMS[name], servers, options, given, scratch)
+            if name == "dbfs" and options.rows.intersection(COPY_ROWS):
+                columns.append(measure_copies(servers, options, given, scratch))
     return columns
 
 

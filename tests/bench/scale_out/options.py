@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 
 from launcher.machines import CLIENTS_MAX, SERVERS_MAX, Dbfs, MooseFs
-from workloads import NEEDS, ROWS
+from workloads import COPY_ROWS, NEEDS, ROWS
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 SYSTEMS = {"dbfs": Dbfs, "moosefs": MooseFs}
@@ -53,7 +53,8 @@ def create_parser(description: str | None) -> argparse.ArgumentParser:
     add("--systems", "LIST", create_names_parser(SYSTEMS), "dbfs", f"some of {','.join(SYSTEMS)}")
     add("--servers", "LIST", create_counts_parser(SERVERS_MIN, SERVERS_MAX), "4,8,16", "numbers of servers")
     add("--clients", "LIST", create_counts_parser(1, CLIENTS_MAX), None, "numbers of clients; default: as servers")
-    add("--rows", "LIST", create_names_parser(ROWS), ",".join(ROWS), "a row also runs the row that writes its data")
+    rows = f"also {','.join(COPY_ROWS)}; a row also runs the row that writes its data"
+    add("--rows", "LIST", create_names_parser(ROWS + COPY_ROWS), ",".join(ROWS), rows)
     add("--mbit", "RATE", float, "10", "Mbit/s of a link, in each direction")
     add("--mib", "N", int, "24", "size of each client's file")
     add("--slow-servers", "N", int, "0", "the last N servers have slower links")

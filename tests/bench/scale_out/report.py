@@ -4,7 +4,7 @@ import sys
 from dataclasses import dataclass, field
 
 from timing import Result
-from workloads import ROWS
+from workloads import COPY_ROWS, ROWS
 
 
 @dataclass
@@ -42,7 +42,7 @@ class Column:
 
 def print_table(columns: list[Column]) -> None:
     lines = [["Row", *(column.title for column in columns)]]
-    for row in ("start", *ROWS):
+    for row in ("start", *ROWS, *COPY_ROWS):
         if any(row in column.results for column in columns):
             lines.append([row, *(column.format_cell(row) for column in columns)])
     lines.append(["elections", *("" if column.elections is None else str(column.elections) for column in columns)])

@@ -11,6 +11,8 @@ from launcher.machines import ACCESS_KEY_ID, SECRET_ACCESS_KEY, Dbfs, System
 
 MIB = 1 << 20
 ROWS = ("write", "read", "same-file", "append", "s3-put", "s3-get", "mount-write", "mount-read", "repair")
+# These rows have their own installation, with two clusters.
+COPY_ROWS = ("copy-large", "copy-small")
 # The earlier row that stores the data for a row.
 NEEDS = {"read": "write", "same-file": "write", "s3-get": "s3-put", "mount-read": "mount-write", "repair": "write"}
 CURL = (
