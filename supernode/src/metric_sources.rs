@@ -2,18 +2,20 @@
 
 use std::sync::Arc;
 
+use common::site;
 use prometheus::Registry;
+use proto::names::v1::DomainKind;
 use server::metrics::{MetricTable, PrometheusError, register_queue};
 
 use crate::context::Context;
 use crate::metrics::{
     BackupMetrics, CensusMetrics, ClusterMetrics, ErasureMetrics, GatewayMetrics, LossMetrics, ReplicationMetrics,
-    TierMetrics, WebhookMetrics,
+    SiteMetrics, TierMetrics, WebhookMetrics,
 };
 use crate::model::clusters::backlog::TaskKind;
 use crate::model::totals::UsageStats;
 use crate::status::api::installation::group_status;
-use crate::status::broken_links;
+use crate::status::{broken_links, domains};
 
 /// Registers the scrape-time metrics.
 pub(crate) fn register(registry: &Registry, context: &Arc<Context>) -> Result<(), PrometheusError> {
@@ -42,6 +44,8 @@ pub(crate) fn register(registry: &Registry, context: &Arc<Context>) -> Result<()
     let shared = Arc::clone(context);
     ClusterMetrics::read_with(registry, &[], move |metrics| set_cluster_metrics(metrics, &shared))?;
     let shared = Arc::clone(context);
+    SiteMetrics::read_with(registry, &[], move |metrics| set_site_metrics(metrics, &shared))?;
+    let shared = Arc::clone(context);
     ReplicationMetrics::read_with(registry, &[], move |metrics| set_replication_metrics(metrics, &shared))?;
     let shared = Arc::clone(context);
     LossMetrics::read_with(registry, &[], move |metrics| set_loss_metrics(metrics, &shared))?;
@@ -68,7 +72,8 @@ fn set_cluster_metrics(metrics: &ClusterMetrics, context: &Context) {
     }
     let policy = context.policy();
     let reports = context.reports.all(policy);
-    for name in context.census.lock().iter().flat_map(|census| &census.clusters) {
+    for cluster in context.census.lock().iter().flat_map(|census| &census.holdings.clusters) {
+        let name = &cluster.name;
         let is_reporting = reports.values().any(|it| it.status.name == *name && it.age <= policy.silence_max);
         metrics.silent.set([name], f64::from(u8::from(!is_reporting)));
     }
@@ -84,6 +89,38 @@ fn set_cluster_metrics(metrics: &ClusterMetrics, context: &Context) {
         metrics.free.set(name, load.free_bytes as f64);
         metrics.reserve.set(name, policy.reserve_bytes(&load) as f64);
         metrics.in_flight.set(name, load.in_flight_bytes as f64);
+    }
+}
+
+fn set_site_metrics(metrics: &SiteMetrics, context: &Context) {
+    let holdings = context.census.lock().as_ref().map(|census| census.holdings.clone());
+    let Some(holdings) = holdings.filter(|_| context.group.epoch().is_some()) else { return };
+    for cluster in &holdings.clusters {
+        metrics.cluster_site.set([cluster.name.as_str(), site::domain(&cluster.name, &cluster.site)], 1.0);
+    }
+    let supernodes = group_status(context).members;
+    let described = domains::describe(&holdings, &context.reports.all(context.policy()), &supernodes);
+    for domain in &described.domains {
+        let name = [domain.name.as_str()];
+        let sole_files = if domain.kind() == DomainKind::Site {
+            metrics.silent.set(name, f64::from(u8::from(domain.silent)));
+            metrics.voters.set(name, f64::from(domain.voters));
+            &metrics.sole_files
+        } else {
+            metrics.cluster_redundant.set(name, f64::from(u8::from(domain.redundant == Some(true))));
+            &metrics.cluster_sole_files
+        };
+        if let Some(content) = domain.sole_content {
+            sole_files.set(name, content.files as f64);
+        }
+    }
+    if let Some(dependency) = &described.quorum_dependency {
+        let kind = match dependency.kind() {
+            DomainKind::Site => "site",
+            DomainKind::Zone => "zone",
+            DomainKind::Cluster | DomainKind::Unspecified => "cluster",
+        };
+        metrics.critical_voters.set([kind, dependency.name.as_str()], f64::from(dependency.voters));
     }
 }
 
@@ -139,6 +176,7 @@ fn set_census_metrics(metrics: &CensusMetrics, census: &UsageStats) {
 
 fn set_replication_metrics(metrics: &ReplicationMetrics, context: &Context) {
     if let Some(overview) = context.copies.overview.lock().as_ref().filter(|_| context.group.epoch().is_some()) {
+        metrics.buckets.set([], overview.replicated_buckets as f64);
         metrics.files_behind.set([], overview.files(TaskKind::Copy) as f64);
         metrics.bytes_behind.set([], overview.bytes_behind() as f64);
         metrics.lag.set([], overview.lag_millis(context.now()).unwrap_or(0) as f64 / 1000.0);

@@ -8,6 +8,7 @@ pub fn sections() -> Vec<Section> {
     vec![
         section::<Metrics>(),
         section::<ClusterMetrics>(),
+        section::<SiteMetrics>(),
         section::<TierMetrics>(),
         section::<WebhookMetrics>(),
         section::<ErasureMetrics>(),
@@ -93,6 +94,27 @@ server::metrics! {
 }
 
 server::metrics! {
+    /// Sites and failure domains, on the leader of the supernodes
+    pub(crate) struct SiteMetrics {
+        /// 1 for each cluster that is not retired. A cluster without a site has its own name as `site`.
+        cluster_site: ReadGauge = "dbfs_cluster_site_info" ["cluster", "site"],
+        /// The cluster's file versions that have no intact copy in another reporting cluster, including the trash.
+        cluster_sole_files: ReadGauge = "dbfs_cluster_sole_files" ["cluster"],
+        /// 1 if another cluster reports, and every file and key-value store is readable without this one, otherwise 0.
+        cluster_redundant: ReadGauge = "dbfs_cluster_redundant" ["cluster"],
+        /// 1 if no cluster of the site reports and none of its supernodes answers, otherwise 0.
+        silent: ReadGauge = "dbfs_site_silent" ["site"],
+        /// The site's file versions that have no intact copy in a reporting cluster elsewhere, including the trash.
+        sole_files: ReadGauge = "dbfs_site_sole_files" ["site"],
+        /// The voters of the supernodes that are in the site.
+        voters: ReadGauge = "dbfs_site_voters" ["site"],
+        /// The votes of a `site`, `cluster` or `zone` whose loss would stop the supernodes although another cluster
+        /// survives. Absent if there is none, and while a cluster is silent.
+        critical_voters: ReadGauge = "dbfs_critical_domain_voters" ["kind", "domain"],
+    }
+}
+
+server::metrics! {
     /// Files and users, as the leader of the supernodes counts them
     pub(crate) struct CensusMetrics {
         /// Files in the namespace, excluding the trash.
@@ -158,6 +180,8 @@ server::metrics! {
 server::metrics! {
     /// Copies across clusters, as the leader of the supernodes counts them
     pub(crate) struct ReplicationMetrics {
+        /// Buckets that keep their files in more than one cluster.
+        buckets: ReadGauge = "dbfs_replicated_buckets",
         /// Files that need a copy in another cluster, including the trash.
         files_behind: ReadGauge = "dbfs_replication_files_behind",
         /// Logical bytes of the files that need a copy in another cluster.

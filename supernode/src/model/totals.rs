@@ -12,6 +12,7 @@ use crate::model::access::user::{self, User};
 use crate::model::access::{group, public, rules, share};
 use crate::model::audit::audit_log;
 use crate::model::changes::feed;
+use crate::model::clusters::holders::Holdings;
 use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::names::tree::{self, PathLookup};
@@ -64,8 +65,7 @@ pub(crate) struct UsageStats {
     pub(crate) snapshots: SnapshotStatus,
     pub(crate) patches: PatchStatus,
     pub(crate) space: Option<proto::names::v1::SpaceStatus>,
-    /// The names of the clusters that are not retired.
-    pub(crate) clusters: Vec<String>,
+    pub(crate) holdings: Holdings,
 }
 
 #[derive(Clone, Copy, Debug, Default)]

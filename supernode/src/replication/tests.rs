@@ -155,6 +155,7 @@ impl World {
         assert!(wrong.is_empty(), "leaked or missing: {wrong:?}");
         let counted: u64 = backlog::totals(tables).unwrap().iter().map(|total| total.files).sum();
         assert_eq!(counted as i64, self.group.count("backlog"));
+        self.group.check_holders();
     }
 
     fn settle(&mut self, clusters: usize) {

@@ -19,6 +19,7 @@ use crate::model::buckets::{
     bucket, dropped_store, kv_store, restrictions, settings, tier_ownership, tier_table, usage,
 };
 use crate::model::clusters::cluster::{self, ClusterNumber};
+use crate::model::clusters::holders::Holdings;
 use crate::model::clusters::overview::Overview;
 use crate::model::clusters::reconcile::StoredFile;
 use crate::model::clusters::{backlog, policy};
@@ -227,6 +228,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
     backup::all(tables)?;
     recovery::cluster_timeline(tables, ClusterNumber::new(1))?;
     Overview::read(tables)?;
+    Holdings::read(tables)?;
     counter::BACKLOG_SCAN.get(tables)?;
     past_imports::is_scanning(tables)?;
     for task in backlog::page(tables, VersionId::new(0), 100)? {
@@ -335,6 +337,8 @@ fn damaged_rows_fail_their_readers() {
             ("kv_stores", "earlier"),
             ("used_tokens", "expires_millis"),
             ("loss_totals", "cause"),
+            ("bucket_holders", "replicated"),
+            ("bucket_holders", "versions"),
             ("unreadable_versions", "inode"),
             ("unreadable_versions", "last_trash_id"),
             ("unreadable_versions", "last_snapshot_id"),

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use consensus::level_of_tables;
+use raft_server::row;
 
 use crate::machine::fixture::TestGroup;
+use crate::model::clusters::holders::Holdings;
 use crate::model::upgrade::old_levels;
 
 impl TestGroup {
@@ -46,6 +48,7 @@ impl TestGroup {
         let below = self.number("SELECT sum(files_below) FROM directories WHERE parent_id IN (0, 1)");
         assert_eq!(below, named, "files below buckets and below directories in the trash");
         self.check_rows();
+        self.check_holders();
         if level_of_tables(&self.tables).unwrap() >= old_levels::TRASH_RULES {
             let wrong = "bucket_usage u WHERE
                 history_bytes != (SELECT coalesce(sum(size_bytes - coalesce(shared_bytes, 0)), 0)
@@ -73,6 +76,21 @@ impl TestGroup {
                    WHERE directory_id = d.directory_id AND rest = '' AND size_bytes = 0)";
             assert_eq!(self.count(wrong), 0, "the totals of markers are inconsistent");
         }
+    }
+
+    /// Checks the totals of the versions by their clusters, once they are complete.
+    pub(crate) fn check_holders(&self) {
+        if Holdings::read(&self.tables).unwrap().totals.is_none() {
+            return;
+        }
+        let counted = "SELECT holders, replicated, count(*) FROM (
+                SELECT coalesce((SELECT group_concat(iif(l.damaged, -l.cluster, l.cluster)) FROM locations l
+                                 WHERE l.version_id = v.version_id), CAST(v.cluster AS TEXT)) AS holders,
+                       coalesce(p.clusters, 1) > 1 AS replicated
+                FROM versions v LEFT JOIN bucket_policies p USING (bucket_id) WHERE v.cluster != 0)
+            GROUP BY 1, 2 ORDER BY 1, 2";
+        let read = |query: &str| row::all::<(String, bool, u64)>(&self.tables, query, []).unwrap();
+        assert_eq!(read("SELECT holders, replicated, versions FROM holder_totals ORDER BY 1, 2"), read(counted));
     }
 
     fn check_edited_versions(&self) {

@@ -18,7 +18,7 @@ use crate::model::{levels, schema};
 
 /// Tables that may be scanned, such as those with one row per cluster, store, signing key or counter. The inverted
 /// index `documents` is listed because its query plans say `SCAN` for every lookup.
-const SMALL: [&str; 18] = [
+const SMALL: [&str; 19] = [
     "revoked_server_keys",
     "authority",
     "settings",
@@ -32,6 +32,7 @@ const SMALL: [&str; 18] = [
     "kv_stores",
     "kv_dropped",
     "backlog_totals",
+    "holder_totals",
     "signing_keys",
     "counters",
     "names_schema",

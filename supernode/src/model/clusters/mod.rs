@@ -7,6 +7,7 @@ pub(crate) mod cluster;
 pub(crate) mod cluster_link;
 pub(crate) mod condition;
 pub(crate) mod held;
+pub(crate) mod holders;
 pub(crate) mod location;
 pub(crate) mod overview;
 pub(crate) mod place;

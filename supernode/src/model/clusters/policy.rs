@@ -33,6 +33,11 @@ pub(crate) fn set(tables: &Connection, bucket: BucketId, policy: ClusterPolicy) 
     row::execute(tables, statement, (sql(bucket), policy.clusters, policy.sync))
 }
 
+/// Whether the uploads to any bucket wait for copies.
+pub(crate) fn any_synchronous(tables: &Connection) -> rusqlite::Result<bool> {
+    row::one(tables, "SELECT EXISTS (SELECT 1 FROM bucket_policies WHERE clusters > 1 AND sync)", [])
+}
+
 /// Returns the name of the replicated bucket that needs the most clusters, and how many it needs.
 pub(crate) fn max_required_clusters(tables: &Connection) -> rusqlite::Result<Option<(String, u32)>> {
     let query = "SELECT name, clusters FROM bucket_policies CROSS JOIN buckets USING (bucket_id)

@@ -7,6 +7,7 @@ use proto::names_log::v1::reply::Body as Reply;
 use rusqlite::Connection;
 
 use crate::model::apply_context::ApplyContext;
+use crate::model::clusters::holders;
 use crate::model::command::{ApplyResult, Declaration, Effects, LogCommand};
 use crate::model::levels;
 use crate::model::names::past_imports;
@@ -33,6 +34,7 @@ impl LogCommand for log::ExpireTrash {
             return Ok(Reply::Worked(log::Worked { count: work.released, more: work.left == 0, bytes }));
         }
         past_imports::continue_scan(at.tables)?;
+        holders::continue_scan(at.tables)?;
         grace::end_if_due(at.tables, at.now)?;
         reschedule::resume(at, self.trash_keep_millis, &mut work)?;
         purge::resume(at, &mut work)?;
@@ -45,7 +47,7 @@ impl LogCommand for log::ExpireTrash {
                 work.release_item(at, &item)?;
             }
         }
-        let more = past_imports::is_scanning(at.tables)? || (work.left == 0 && has_work(at.tables, at.now)?);
+        let more = is_scanning(at.tables)? || (work.left == 0 && has_work(at.tables, at.now)?);
         Ok(Reply::Worked(log::Worked { count: work.released, more, bytes: work.bytes }))
     }
 }
@@ -56,5 +58,10 @@ pub(crate) fn has_work(tables: &Connection, now: ClusterTime) -> rusqlite::Resul
         || grace::is_due(tables, now)?
         || reschedule::next(tables)?.is_some()
         || purge::next(tables)?.is_some()
-        || past_imports::is_scanning(tables)?)
+        || is_scanning(tables)?)
+}
+
+/// Whether a scan that an upgrade has started is unfinished.
+fn is_scanning(tables: &Connection) -> rusqlite::Result<bool> {
+    Ok(past_imports::is_scanning(tables)? || holders::is_scanning(tables)?)
 }

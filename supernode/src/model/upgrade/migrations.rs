@@ -13,6 +13,7 @@ use crate::model::access::access_key;
 use crate::model::access::review_shares::{has_kind, is_upload};
 use crate::model::access::share::{self, Share};
 use crate::model::access::share_target::Location;
+use crate::model::clusters::holders;
 use crate::model::levels;
 use crate::model::names::past_imports;
 use crate::model::schema::{NAME_CHANGES_KEPT, TRASH};
@@ -81,6 +82,8 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
             connection.execute_batch(script!("change_times.sql"))?;
             connection.execute_batch(script!("key_ages.sql"))?;
             create_past_imports(connection)?;
+            connection.execute_batch(script!("holders.sql"))?;
+            holders::migrate(connection)?;
             connection.execute_batch(script!("entry_grants.sql"))?;
             connection.execute_batch(script!("purge_rules.sql"))?;
             connection.execute_batch(script!("restores.sql"))?;

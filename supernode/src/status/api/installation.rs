@@ -24,8 +24,9 @@ use crate::enrollment;
 use crate::erasure::policies::Policies;
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::{self, Cluster};
+use crate::model::clusters::holders::Holdings;
 use crate::model::clusters::overview::Overview;
-use crate::model::clusters::{cluster_link, location};
+use crate::model::clusters::{cluster_link, location, policy};
 use crate::model::error::ApplyError;
 use crate::model::names::subtree_totals;
 use crate::model::patches::{chain, stuck};
@@ -33,7 +34,7 @@ use crate::model::totals::{AccessTotals, Total, UPLOADS_COUNTED_MAX, access_tota
 use crate::model::uploads::session::open_count;
 use crate::replication;
 use crate::space::view;
-use crate::status::broken_links;
+use crate::status::{broken_links, domains};
 use crate::stores::stranded;
 use crate::tiers::tier_status;
 
@@ -89,15 +90,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
     }
     let unrecorded = || context.group.epoch().map_or(0, |ours| context.sessions.count(ours));
     let uploads_open = facts.uploads_open.map_or(0, |recorded| recorded + unrecorded());
-    let lanes = [
-        &context.clients,
-        &context.lookups,
-        &context.changes,
-        &context.clusters,
-        &context.scans,
-        &context.directory_reads,
-    ];
-    let requests_queued = if is_admin { lanes.iter().map(|lane| lane.queued()).sum() } else { 0 };
+    let requests_queued = if is_admin { count_queued_requests(context) } else { 0 };
     let names = group_status(context);
     Ok(wire::StatusReply {
         backup: if is_admin { Some(context.backup_status().await?) } else { None },
@@ -109,6 +102,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         refused_writes: view::refused_writes(context, session).await?,
         patches: facts.patches.map(|status| wire::PatchStatus { bytes_max: context.patch_bytes_max(), ..status }),
         stuck_folds: if is_admin { find_stuck_folds(context).await? } else { Vec::new() },
+        failure_domains: describe_domains(context, &names, is_admin).await?,
         broken_links: broken_links::collect(context, &names, is_admin),
         names: Some(names),
         clusters,
@@ -164,6 +158,37 @@ async fn resolve_moved_version_ids(
         report.copies = context.read_local(name).await?;
     }
     Ok(clusters)
+}
+
+fn count_queued_requests(context: &Context) -> u64 {
+    let lanes = [
+        &context.clients,
+        &context.lookups,
+        &context.changes,
+        &context.clusters,
+        &context.scans,
+        &context.directory_reads,
+    ];
+    lanes.iter().map(|lane| lane.queued()).sum()
+}
+
+/// `None` without a leader, because only the leader knows which clusters and supernodes answer.
+async fn describe_domains(
+    context: &Context,
+    names: &wire::GroupStatus,
+    is_admin: bool,
+) -> Result<Option<wire::FailureDomains>, RpcError> {
+    if names.leader_node_id.is_none() {
+        return Ok(None);
+    }
+    let holdings = context.read_local(|tables| Ok(Holdings::read(tables)?)).await?;
+    let mut described = domains::describe(&holdings, &context.reports.all(context.policy()), &names.members);
+    if is_admin {
+        described.has_synchronous_buckets = context.scan_local(|tables| Ok(policy::any_synchronous(tables)?)).await?;
+    } else {
+        domains::hide_usage(&mut described);
+    }
+    Ok(Some(described))
 }
 
 async fn find_stuck_folds(context: &Context) -> Result<Vec<wire::StuckFold>, RpcError> {

@@ -7,6 +7,7 @@ use proto::error::RpcError;
 use server::background::Step;
 
 use crate::context::Context;
+use crate::model::clusters::holders::Holdings;
 use crate::model::mounts::registration;
 use crate::model::{delegations, totals};
 use crate::space::view;
@@ -22,7 +23,7 @@ pub(crate) async fn count(context: Arc<Context>, epoch: Epoch) -> Result<Step, R
     census.snapshots =
         context.scan_local(move |tables| Ok(crate::snapshots::read::status(tables, wall_millis)?)).await?;
     census.space = context.scan_local(|tables| Ok(view::Rows::of_installation(tables)?)).await?.status(&context);
-    census.clusters = context.active_clusters().await?.into_iter().map(|cluster| cluster.name).collect();
+    census.holdings = context.read_local(|tables| Ok(Holdings::read(tables)?)).await?;
     *context.census.lock() = Some(census);
     Ok(Step::Idle)
 }
