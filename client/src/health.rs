@@ -9,6 +9,7 @@ mod losses;
 mod machines;
 mod replication;
 mod safety;
+mod sites;
 mod space;
 mod stores;
 mod tiers;
@@ -96,7 +97,7 @@ fn problems(installation: &Report) -> Vec<Problem> {
             "start the chunkservers of a cluster, and check `supernodes` in their configuration",
         ));
     }
-    for cluster in &installation.clusters {
+    for cluster in installation.clusters_outside_outages() {
         if installation.names.leader.is_some() {
             check_cluster(cluster, &mut found);
         } else {

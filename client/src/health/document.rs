@@ -12,8 +12,8 @@ use crate::names::Report;
 pub struct StatusDocument {
     /// `healthy`, `degraded` or `unavailable`.
     health: Health,
-    /// The largest single failure that the installation survives now: `nothing`, `process`, `disk`, `machine` or
-    /// `zone`.
+    /// The largest single failure that the installation survives now: `nothing`, `process`, `disk`, `machine`,
+    /// `zone`, `cluster` or `site`.
     #[schema(value_type = String)]
     may_fail: MayFail,
     /// The same in words, with the reason and advice. The wording may change.

@@ -11,7 +11,7 @@ impl Report {
     /// Returns all problems with their fixes.
     pub fn problems(&self) -> Vec<Problem> {
         let mut found = super::problems(self);
-        for cluster in &self.clusters {
+        for cluster in self.clusters_outside_outages() {
             check(cluster, &self.safety_of(&cluster.name), &mut found);
         }
         super::losses::check(self, &mut found);
@@ -55,6 +55,7 @@ impl Report {
                 .map(|text| Problem::new(Health::Degraded, text.replace(char::is_control, " "), remedy)),
         );
         super::machines::check(self, &mut found);
+        super::sites::check(self, &mut found);
         super::machines::check_settings(self, &mut found);
         found
     }

@@ -1,7 +1,10 @@
 //! Finds the largest single failure that the installation survives now: every file stays readable, and every Raft
-//! group keeps its quorum. Gateways store nothing and are not considered.
+//! group that remains keeps its quorum. Gateways store nothing and are not considered. `across_clusters.rs` adds
+//! the loss of a whole cluster or site.
 //!
 //! Invariant: the result is a lower bound. If the report cannot prove that a failure is harmless, it is not claimed.
+
+mod across_clusters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,7 +19,7 @@ use crate::names::{ClusterState, Member, NodeInfo, NodeState, ProcessKind, Repor
 /// With fewer machines, one of them holds a majority of each group's votes.
 const MACHINES_MIN: usize = 3;
 
-/// The extent of a single failure. Each includes the ones before it.
+/// The extent of a single failure. Each includes the ones before it, except that only `Zone` includes a zone.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
@@ -31,6 +34,10 @@ pub enum MayFail {
     Machine,
     /// All hosts of any one zone.
     Zone,
+    /// Any one cluster, with its machines and the supernodes on them.
+    Cluster,
+    /// All clusters and supernodes of any one site.
+    Site,
 }
 
 /// The failure that an installation survives. It is displayed as, for example, `any one disk; REASON`.
@@ -41,7 +48,7 @@ pub struct FaultTolerance {
     pub may_fail: MayFail,
     /// Why no larger failure is survived, and any reservations; may be empty.
     pub reason: String,
-    /// The hardware to add; empty if none is missing.
+    /// The hardware to add or the command to run; may be empty.
     pub advice: String,
 }
 
@@ -53,33 +60,33 @@ impl fmt::Display for FaultTolerance {
             MayFail::Disk => "any one disk",
             MayFail::Machine => "any one machine",
             MayFail::Zone => "any one zone",
+            MayFail::Cluster => "any one cluster",
+            MayFail::Site => "any one site",
         })?;
         [&self.reason, &self.advice].iter().filter(|it| !it.is_empty()).try_for_each(|part| write!(f, "; {part}"))
     }
 }
 
-impl Report {
-    /// The largest single failure after which every file is readable and every Raft group has a quorum.
-    pub fn fault_tolerance(&self) -> FaultTolerance {
-        let has_zones = servers(self).any(|member| zone_of(member) != member.host);
-        let extents = [MayFail::Process, MayFail::Disk, MayFail::Machine];
-        let mut may_fail = MayFail::Nothing;
-        let mut reasons = Vec::new();
-        for extent in extents.into_iter().chain(has_zones.then_some(MayFail::Zone)) {
-            if let Err(reason) = Scenario::new(self, extent).check() {
-                reasons.push(reason);
-                break;
-            }
-            may_fail = extent;
+/// The largest single failure that every cluster survives by itself.
+fn within_clusters(report: &Report) -> FaultTolerance {
+    let has_zones = servers(report).any(|member| zone_of(member) != member.host);
+    let extents = [MayFail::Process, MayFail::Disk, MayFail::Machine];
+    let mut may_fail = MayFail::Nothing;
+    let mut reasons = Vec::new();
+    for extent in extents.into_iter().chain(has_zones.then_some(MayFail::Zone)) {
+        if let Err(reason) = Scenario::new(report, extent).check() {
+            reasons.push(reason);
+            break;
         }
-        if may_fail == MayFail::Disk {
-            reasons.extend(self.machines.iter().find_map(describe_shared_file_system));
-        }
-        if may_fail > MayFail::Nothing && !shows_disks(self) {
-            reasons.push("only an administrator's status considers disks, stores and all buckets".to_owned());
-        }
-        FaultTolerance { may_fail, reason: reasons.join("; ").replace(char::is_control, " "), advice: advise(self) }
+        may_fail = extent;
     }
+    if may_fail == MayFail::Disk {
+        reasons.extend(report.machines.iter().find_map(describe_shared_file_system));
+    }
+    if may_fail > MayFail::Nothing && !shows_disks(report) {
+        reasons.push("only an administrator's status considers disks, stores and all buckets".to_owned());
+    }
+    FaultTolerance { may_fail, reason: reasons.join("; ").replace(char::is_control, " "), advice: advise(report) }
 }
 
 fn advise(report: &Report) -> String {
@@ -114,7 +121,7 @@ fn zone_of(member: &Member) -> &str {
     if member.zone.is_empty() { &member.host } else { &member.zone }
 }
 
-/// The failure of any one domain of some extent. Each check returns the reason why that may do harm.
+/// The failure of any one domain, up to a zone. Each check returns the reason why that may do harm.
 struct Scenario<'a> {
     report: &'a Report,
     extent: MayFail,
@@ -145,7 +152,7 @@ impl<'a> Scenario<'a> {
             (MayFail::Nothing | MayFail::Process, _) => member.name.clone(),
             (MayFail::Disk, Some(location)) => format!("{location} on {}", member.host),
             (MayFail::Disk | MayFail::Machine, _) => format!("machine {}", member.host),
-            (MayFail::Zone, _) => format!("zone {}", zone_of(member)),
+            (MayFail::Zone | MayFail::Cluster | MayFail::Site, _) => format!("zone {}", zone_of(member)),
         }
     }
 

@@ -4,12 +4,14 @@
 //! This module is private. [`crate::names`] exports its types.
 
 mod broken_links;
+mod domains;
 mod links;
 mod report;
 mod servers;
 pub(crate) mod shard_spread;
 mod space;
 
+pub use domains::{DomainKind, FailureDomain};
 pub use links::{BrokenLink, LinkPort, ProcessKind};
 pub use report::{PatchStatus, Report, Safety, SnapshotStatus};
 pub use servers::members;

@@ -8,6 +8,7 @@ use proto::names::v1 as wire;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::domains::{DomainKind, FailureDomain, QuorumDependency};
 use super::links::{self, BrokenLink};
 use super::shard_spread::{ShardVoters, count_misplaced_shards, list_shard_voters};
 use super::space::SpaceStatus;
@@ -20,7 +21,7 @@ use crate::json;
 use crate::kv::{StoreState, StoreSummary};
 use crate::losses::LossStatus;
 use crate::machines::Machine;
-use crate::model::{ClusterState, GroupState, REPORT_AGE_MAX};
+use crate::model::{ClusterState, GroupState, Member, REPORT_AGE_MAX};
 use crate::names::{GatewayState, GatewayStatus, Survey};
 use crate::overlay::OverlayStatus;
 use crate::replication::ReplicationStatus;
@@ -35,6 +36,13 @@ pub struct Report {
     pub names: GroupState,
     /// All clusters.
     pub clusters: Vec<ClusterState>,
+    /// What the loss of each named site and each cluster would cost. Empty while the supernodes have no leader.
+    pub failure_domains: Vec<FailureDomain>,
+    #[serde(skip)]
+    pub(crate) quorum_dependency: Option<QuorumDependency>,
+    /// False if the caller is not an administrator.
+    #[serde(skip)]
+    pub(crate) has_synchronous_buckets: bool,
     /// The number of files.
     pub files: u64,
     /// The total size of all files, each counted once.
@@ -200,6 +208,35 @@ impl Report {
         self.safety.get(name).cloned().unwrap_or_default()
     }
 
+    /// Whether any cluster has a site.
+    pub fn has_sites(&self) -> bool {
+        self.clusters.iter().any(|cluster| !cluster.site.is_empty())
+    }
+
+    /// The named site that the supernode `member` fails with.
+    pub fn site_of_supernode(&self, member: &Member) -> Option<&str> {
+        let mut sites = self.failure_domains.iter().filter(|domain| domain.kind == DomainKind::Site);
+        sites.find(|site| site.supernodes.contains(&member.name)).map(|site| site.name.as_str())
+    }
+
+    /// The silent sites, and the silent clusters outside them. Empty unless some other cluster reports.
+    pub(crate) fn outages(&self) -> Vec<&FailureDomain> {
+        let domains = || self.failure_domains.iter();
+        if !domains().any(|domain| domain.kind == DomainKind::Cluster && !domain.silent) {
+            return Vec::new();
+        }
+        let is_in_silent_site = |cluster: &FailureDomain| {
+            domains().any(|it| it.kind == DomainKind::Site && it.silent && it.clusters.contains(&cluster.name))
+        };
+        domains().filter(|it| it.silent && (it.kind == DomainKind::Site || !is_in_silent_site(it))).collect()
+    }
+
+    /// All clusters, except those that are silent while another one reports.
+    pub fn clusters_outside_outages(&self) -> impl Iterator<Item = &ClusterState> {
+        let outages = self.outages();
+        self.clusters.iter().filter(move |cluster| outages.iter().all(|it| !it.clusters.contains(&cluster.name)))
+    }
+
     /// Drops the silent gateways of removed machines, which each supernode remembers for some more minutes.
     pub(crate) fn without_removed_gateways(mut self) -> Self {
         let known = BTreeSet::from_iter(self.machines.iter().map(Machine::gateway_name));
@@ -229,7 +266,11 @@ impl TryFrom<wire::StatusReply> for Report {
         let redis_tls_addresses = with_tls.flat_map(|store| store.resp.iter().cloned()).collect();
         let erasure =
             wire.clusters.iter().filter_map(|it| Some(ErasureStatus::new(&it.name, it.erasure.as_ref()?))).collect();
+        let domains = wire.failure_domains.take().unwrap_or_default();
         Ok(Self {
+            failure_domains: domains.domains.into_iter().map(FailureDomain::from).collect(),
+            quorum_dependency: domains.quorum_dependency.map(QuorumDependency::from),
+            has_synchronous_buckets: domains.has_synchronous_buckets,
             safety,
             stores,
             redis_tls_addresses,

@@ -1,5 +1,6 @@
 //! `dbfs status`: shows the state of the whole installation.
 
+mod sites;
 mod space;
 
 use std::time::Duration;
@@ -21,8 +22,8 @@ use client::Client;
 use client::access::AccessStatus;
 use client::health::Health;
 use client::names::{
-    ClusterState, DiskInfo, GatewayState, GatewayStatus, GroupState, Member, NodeInfo, NodeState, PatchStatus,
-    Replication, Report, SnapshotStatus,
+    ClusterState, DiskInfo, GatewayState, GatewayStatus, Member, NodeInfo, NodeState, PatchStatus, Replication, Report,
+    SnapshotStatus,
 };
 
 /// Shows health, leaders, nodes, space and missing copies.
@@ -166,10 +167,16 @@ fn lines(console: &Console, report: &Report, expiring: &[String]) -> Vec<String>
         lines.push(format!("  {buckets} with reduced durability: a single copy of each file"));
     }
     lines.extend([format!("may fail: {}", report.fault_tolerance()), String::new()]);
-    lines.extend(names_lines(console, &report.names));
+    lines.extend(sites::lines(console, report));
+    lines.extend(names_lines(console, report));
     for cluster in &report.clusters {
         lines.push(String::new());
-        lines.extend(cluster_lines(console, cluster));
+        let is_silent = report.clusters_outside_outages().all(|other| other.name != cluster.name);
+        lines.extend(if is_silent {
+            sites::silent_cluster_lines(console, cluster)
+        } else {
+            cluster_lines(console, cluster)
+        });
     }
     if let Some(status) = &report.space {
         lines.push(String::new());
@@ -298,11 +305,13 @@ fn access_line(console: &Console, access: &AccessStatus) -> String {
     format!("{title}  {counts}; audit log {} of {}", access.audit_bytes, access.audit_bytes_max)
 }
 
-fn names_lines(console: &Console, names: &GroupState) -> Vec<String> {
+fn names_lines(console: &Console, report: &Report) -> Vec<String> {
+    let names = &report.names;
+    let shows_sites = report.has_sites();
     let leader = names.leader.as_deref().unwrap_or("none");
     let title = format!("supernodes  leader {leader}, term {}", names.term);
     let row = |member: &Member| {
-        vec![
+        let mut row = vec![
             format!("  {}", member.name),
             match NodeInfo::of_supernode(member).state {
                 state @ (NodeState::Drained | NodeState::Draining) => {
@@ -312,10 +321,14 @@ fn names_lines(console: &Console, names: &GroupState) -> Vec<String> {
             },
             member.role(names.leader.as_ref()).to_owned(),
             member.control.clone(),
-        ]
+        ];
+        row.extend(shows_sites.then(|| report.site_of_supernode(member).unwrap_or("-").to_owned()));
+        row
     };
     let rows: Vec<Vec<String>> = names.members.iter().map(row).collect();
-    let table = console.format_table(&["  SUPERNODE", "STATE", "ROLE", "ADDRESS"], &rows, &[]);
+    let mut header = vec!["  SUPERNODE", "STATE", "ROLE", "ADDRESS"];
+    header.extend(shows_sites.then_some("SITE"));
+    let table = console.format_table(&header, &rows, &[]);
     std::iter::once(console.paint_out(Colour::Bold, &title)).chain(table).collect()
 }
 
@@ -339,7 +352,7 @@ fn describe_replication(console: &Console, member: &Member) -> String {
 
 fn cluster_lines(console: &Console, cluster: &ClusterState) -> Vec<String> {
     let leader = cluster.leader.as_deref().unwrap_or("none");
-    let title = format!("cluster {}  leader {leader}, term {}", cluster.name, cluster.term);
+    let title = format!("cluster {}  leader {leader}, term {}{}", cluster.name, cluster.term, sites::suffix(cluster));
     let reduced = if cluster.durability.reduced { ", reduced durability" } else { "" };
     // Only administrators see space and load.
     let sees_load = cluster.load.capacity.get() > 0;
@@ -454,6 +467,27 @@ mod tests {
         assert!(status["files"] == 3 && status["clusters"][0]["chunks"] == 4, "{status}");
         assert!(lines(&Console::discarding(false), &report, &[]).join("\n").contains("are misplaced"));
         assert_eq!(exit(&report), Some(Exit::Other));
+    }
+
+    #[test]
+    fn sites_are_shown_and_a_silent_cluster_shows_no_outdated_state() {
+        use proto::names::v1::{DomainKind, FailureDomain};
+        let mut report = installation();
+        report.clusters.push(ClusterState { name: "beta".into(), site: "lyon".into(), ..report.clusters[0].clone() });
+        let domain = |kind: DomainKind, name: &str, cluster: &str| FailureDomain {
+            kind: kind.into(),
+            name: name.into(),
+            clusters: vec![cluster.into()],
+            supernodes: Vec::from_iter((cluster == "beta").then(|| "supernode-3".to_owned())),
+            silent: cluster == "beta",
+            ..FailureDomain::default()
+        };
+        report.failure_domains =
+            vec![domain(DomainKind::Site, "lyon", "beta").into(), domain(DomainKind::Cluster, "alpha", "alpha").into()];
+        let text = lines(&Console::discarding(false), &report, &[]).join("\n");
+        assert!(text.contains("\nsites\n  lyon  silent") && text.contains("127.0.0.1:7003  lyon"), "{text}");
+        let (_, beta) = text.split_once("cluster beta  no report, site lyon").unwrap();
+        assert!(beta.contains("unknown") && !beta.contains("live"), "{text}");
     }
 
     #[test]

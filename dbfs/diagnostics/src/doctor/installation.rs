@@ -50,9 +50,11 @@ pub(super) async fn check(context: &Context) -> Result<Vec<Finding>, Failure> {
 
 /// Derives findings from the status of an installation.
 fn check_report(report: &Report) -> Vec<Finding> {
-    let finding = |Problem { health, text, fix, .. }| match health {
-        Health::Healthy => Finding::hint(text, fix),
-        Health::Degraded | Health::Unavailable => Finding::problem(text, fix),
+    // This risk leaves the installation healthy, but defeats the replication that an administrator has asked for.
+    let quorum_risk = report.quorum_risk();
+    let finding = |problem: Problem| match problem.health {
+        Health::Healthy if quorum_risk.as_ref() != Some(&problem) => Finding::hint(problem.text, problem.fix),
+        Health::Healthy | Health::Degraded | Health::Unavailable => Finding::problem(problem.text, problem.fix),
     };
     let mut found: Vec<Finding> = report.problems().into_iter().map(finding).collect();
     if found.iter().all(|finding| finding.state != State::Problem) {
@@ -69,7 +71,7 @@ fn check_report(report: &Report) -> Vec<Finding> {
         let text = format!("{buckets} with a single copy of each file: the loss of one disk loses files");
         found.push(Finding::hint(text, "`dbfs bucket set NAME --copies 2` protects later uploads"));
     }
-    for cluster in &report.clusters {
+    for cluster in report.clusters_outside_outages() {
         found.extend(check_quorum_margin(
             &format!("cluster {}", cluster.name),
             cluster.nodes.iter().map(|node| &node.member),
@@ -97,7 +99,7 @@ fn check_fault_tolerance(report: &Report) -> Finding {
     let advice = std::mem::take(&mut tolerance.advice);
     let text = format!("may fail: {tolerance}");
     match advice.as_str() {
-        _ if tolerance.may_fail >= MayFail::Machine => Finding::ok(text),
+        "" if tolerance.may_fail >= MayFail::Machine => Finding::ok(text),
         "" => Finding::hint(text, "see \"What may fail\" in docs/operate/nodes-and-disks.md"),
         advice => Finding::hint(text, advice),
     }

@@ -133,8 +133,8 @@ pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
 async fn list(context: &Context, connection: &Connection, only: Option<String>) -> Result<(), Failure> {
     let installation = wait_for_cluster_reports(context, connection).await?;
     let nodes = match &only {
-        Some(group) => members_of(installation, group)?,
-        None => all_nodes(installation),
+        Some(group) => members_of(installation.clone(), group)?,
+        None => all_nodes(installation.clone()),
     };
     let console = &context.console;
     let mut rows = Vec::new();
@@ -146,7 +146,11 @@ async fn list(context: &Context, connection: &Connection, only: Option<String>) 
             continue;
         }
         let stored = |text: String| if stores { text } else { String::new() };
-        rows.push(vec![
+        let site = match &found.cluster {
+            Some(cluster) => Some(cluster.site.as_str()).filter(|site| !site.is_empty()),
+            None => installation.site_of_supernode(&node.member),
+        };
+        let mut row = vec![
             node.member.name.clone(),
             node.member.node.to_string(),
             found.group.clone(),
@@ -157,9 +161,13 @@ async fn list(context: &Context, connection: &Connection, only: Option<String>) 
             node.member.zone.clone(),
             if stores { node.member.data.clone() } else { node.member.control.clone() },
             node.member.control.clone(),
-        ]);
+        ];
+        row.extend(installation.has_sites().then(|| site.unwrap_or("-").to_owned()));
+        rows.push(row);
     }
-    let header = ["NODE", "NUMBER", "CLUSTER", "STATE", "ROLE", "COPIES", "SPACE", "ZONE", "ADDRESS", "CONTROL"];
+    let mut header =
+        vec!["NODE", "NUMBER", "CLUSTER", "STATE", "ROLE", "COPIES", "SPACE", "ZONE", "ADDRESS", "CONTROL"];
+    header.extend(installation.has_sites().then_some("SITE"));
     console.table_with_header(&header, &rows, &[])
 }
 
