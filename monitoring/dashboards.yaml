@@ -241,6 +241,33 @@
           queries:
             from the trash: sum(rate(dbfs_versions_released_total{@namespace}[5m]))
             by rules: sum(rate(dbfs_versions_expired_total{@namespace}[5m]))
+    - row: Sites
+      panels:
+        - title: Clusters that report, by site
+          description: >-
+            A cluster without a site counts as a site of its own. If a value falls, run `dbfs status`, and see the
+            runbook of DbfsSiteDown.
+          unit: short
+          queries:
+            '{{site}}': >-
+              sum by (site) (group by (cluster, site) (dbfs_cluster_site_info{@namespace})
+              * on (cluster) group_left () (max by (cluster) (dbfs_cluster_silent{@namespace}) == bool 0))
+        - title: Files with no copy elsewhere
+          description: >-
+            File versions that would be unreadable without the cluster or site, including the trash. It is 0 if all
+            buckets are replicated and no copy is behind. The line `may fail` of `dbfs status` names the remedy.
+          unit: short
+          queries:
+            cluster {{cluster}}: max by (cluster) (dbfs_cluster_sole_files{@namespace})
+            site {{site}}: max by (site) (dbfs_site_sole_files{@namespace})
+        - title: Votes of the supernodes
+          description: >-
+            The voters in each site. No site should have half of them or more. Otherwise, see the runbook of
+            DbfsQuorumInOneSite. Empty if no site is named and the quorum depends on no cluster or zone.
+          unit: short
+          queries:
+            site {{site}}: max by (site) (dbfs_site_voters{@namespace})
+            the quorum needs {{kind}} {{domain}}: max by (kind, domain) (dbfs_critical_domain_voters{@namespace})
     - row: Cluster load used for placement
       panels:
         - title: CPU

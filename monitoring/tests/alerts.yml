@@ -40,6 +40,73 @@ tests:
             exp_annotations:
               summary: "c1 has no leader and cannot accept writes"
               runbook_url: https://example.org/dbfs/docs/operate/alerts.md#dbfsnoleader
+  - name: DbfsClusterDown, which replaces the critical alerts until a file has no other copy
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_raft_leads{cluster="c1", node="a1"}', values: '1 stale'}
+      - {series: 'dbfs_cluster_silent{cluster="c1"}', values: '0 1x9'}
+      - {series: 'dbfs_cluster_redundant{cluster="c1"}', values: '1x5 0x4'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: DbfsClusterDown}
+      - {eval_time: 4m, alertname: DbfsNoLeader}
+      - {eval_time: 4m, alertname: DbfsClusterCutOff}
+      - {eval_time: 9m, alertname: DbfsClusterDown}
+      - eval_time: 4m
+        alertname: DbfsClusterDown
+        exp_alerts:
+          - exp_labels: {cluster: 'c1', severity: 'warning'}
+            exp_annotations:
+              summary: "c1 is down or cut off, and all its files are readable in other clusters"
+              runbook_url: docs/operate/alerts.md#dbfsclusterdown
+      - eval_time: 9m
+        alertname: DbfsNoLeader
+        exp_alerts:
+          - exp_labels: {cluster: 'c1', severity: 'critical'}
+            exp_annotations: {summary: "c1 has no leader and cannot accept writes", runbook_url: docs/operate/alerts.md#dbfsnoleader}
+  - name: DbfsClusterCutOff
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_raft_leads{cluster="c1", node="a1"}', values: '1x5'}
+      - {series: 'dbfs_cluster_silent{cluster="c1"}', values: '0 1x4'}
+      - {series: 'dbfs_cluster_redundant{cluster="c1"}', values: '0x5'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: DbfsClusterCutOff}
+      - {eval_time: 4m, alertname: DbfsClusterDown}
+      - eval_time: 4m
+        alertname: DbfsClusterCutOff
+        exp_alerts:
+          - exp_labels: {cluster: 'c1', severity: 'critical'}
+            exp_annotations:
+              summary: "c1 does not reach the supernodes, and some of its data has no other copy"
+              runbook_url: docs/operate/alerts.md#dbfsclustercutoff
+  - name: DbfsSiteDown
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_site_silent{site="lyon"}', values: '0 1x4'}
+      - {series: 'dbfs_site_silent{site="paris"}', values: '0x5'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: DbfsSiteDown}
+      - eval_time: 4m
+        alertname: DbfsSiteDown
+        exp_alerts:
+          - exp_labels: {site: 'lyon', severity: 'warning'}
+            exp_annotations:
+              summary: "Site lyon is down or cut off"
+              runbook_url: docs/operate/alerts.md#dbfssitedown
+  - name: DbfsQuorumInOneSite, only once a bucket is replicated
+    interval: 1m
+    input_series:
+      - {series: 'dbfs_critical_domain_voters{kind="site", domain="paris"}', values: '2x40'}
+      - {series: 'dbfs_replicated_buckets', values: '0x20 1x19'}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: DbfsQuorumInOneSite}
+      - eval_time: 38m
+        alertname: DbfsQuorumInOneSite
+        exp_alerts:
+          - exp_labels: {kind: 'site', domain: 'paris', severity: 'warning'}
+            exp_annotations:
+              summary: "Buckets are replicated, but the quorum of the supernodes needs site paris"
+              runbook_url: docs/operate/alerts.md#dbfsquoruminonesite
   - name: DbfsQuorumAtRisk
     interval: 1m
     input_series:

@@ -28,6 +28,8 @@ const EMPTY: &[(&str, &str)] = &[
     ("offset", "the history is too short"),
     (":deriv", "the history is too short"),
     ("ALERTS", "a panel shows either the firing alerts or 0"),
+    ("dbfs_site_", "the cluster has no site"),
+    ("dbfs_critical_domain_voters", "there is only one cluster"),
     ("dbfs_csi_", "no CSI driver runs"),
     ("dbfs_mount_cache_hit_bytes_total", "the mount has no disk cache"),
     ("outcome!=\"ok\"", "no loop fails while everything runs"),

@@ -283,6 +283,20 @@ export interface components {
             rights: components["schemas"]["Right"][];
             user: string;
         };
+        FailureDomain: {
+            clusters: string[];
+            keeps_quorum: boolean;
+            kind: string;
+            name: string;
+            redundant?: boolean | null;
+            shares_machines: boolean;
+            silent: boolean;
+            sole_files?: number | null;
+            sole_replicated_files?: number | null;
+            stores?: number | null;
+            supernodes: string[];
+            voters: number;
+        };
         Fate: "unknown" | "nothing" | "trash" | "history" | "history_or_trash" | "trash_off" | "history_limit" | "quota" | "entry_limit";
         Finding: {
             fix: string;
@@ -829,6 +843,7 @@ export interface components {
             clusters: components["schemas"]["Cluster"][];
             divergences: components["schemas"]["Divergence"][];
             erasure: components["schemas"]["ErasureStatus"][];
+            failure_domains: components["schemas"]["FailureDomain"][];
             files: number;
             gateways: components["schemas"]["Gateway"][];
             logical_bytes: number;
@@ -1134,6 +1149,7 @@ export type EntryKind = components['schemas']['EntryKind'];
 export type ErasureStatus = components['schemas']['ErasureStatus'];
 export type Evenness = components['schemas']['Evenness'];
 export type Explanation = components['schemas']['Explanation'];
+export type FailureDomain = components['schemas']['FailureDomain'];
 export type Fate = components['schemas']['Fate'];
 export type Finding = components['schemas']['Finding'];
 export type Forecast = components['schemas']['Forecast'];

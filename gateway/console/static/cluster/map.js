@@ -23,14 +23,17 @@ export const nodeGroups = ({ names, supernodes, clusters }) => [
 ];
 
 /** @param {Status} status @param {boolean} showLoad Only administrators receive load figures. */
-export function serverMap({ names, supernodes, clusters, gateways }, showLoad) {
+export function serverMap({ names, supernodes, clusters, gateways, failure_domains: domains }, showLoad) {
+  /** @param {StorageNode} node */
+  const siteOf = (node) => domains.find((it) => it.kind === "site" && it.supernodes.includes(node.name))?.name;
+  const bySite = [...clusters].sort((one, other) => one.site.localeCompare(other.site));
   return [
     group(
       "Supernodes",
       election(names),
-      supernodes.map((node) => supernodeTile(node, names.leader)),
+      supernodes.map((node) => supernodeTile(node, names.leader, siteOf(node))),
     ),
-    ...clusters.map((cluster) => clusterGroup(cluster, showLoad)),
+    ...bySite.map((cluster) => clusterGroup(cluster, showLoad)),
     group(
       "Gateways",
       null,
@@ -52,7 +55,8 @@ const election = ({ leader, term }) => (leader ? badge(`Term ${term}`) : badge("
 function clusterGroup(cluster, showLoad) {
   const tiles = cluster.nodes.map((node) => nodeTile(node, cluster, showLoad));
   const refusal = cluster.refuses_because && h("p", "notice warn", `Accepts no files: ${cluster.refuses_because}`);
-  return group(`Cluster ${cluster.name}`, election(cluster), tiles, refusal, showLoad && repairProgress(cluster));
+  const title = cluster.site ? `Cluster ${cluster.name} in site ${cluster.site}` : `Cluster ${cluster.name}`;
+  return group(title, election(cluster), tiles, refusal, showLoad && repairProgress(cluster));
 }
 
 /**
@@ -84,11 +88,14 @@ function gauges(permilles) {
 const nodeButton = (group, { name, node }) =>
   h("button", { "data-group": group, "data-node": node, "aria-haspopup": "dialog" }, name || `Node ${node}`);
 
-/** @param {StorageNode} node @param {string | null | undefined} leader */
-function supernodeTile(node, leader) {
+/** @param {StorageNode} node @param {string | null | undefined} leader @param {string | undefined} site */
+function supernodeTile(node, leader, site) {
   const state = ["draining", "drained", "no_report"].includes(node.state) ? node.state : node.replication;
   const name = nodeButton(SUPERNODES, node);
-  return tile({ name, state, leads: node.name === leader, address: node.control, age: node.heartbeat_age_millis });
+  return tile(
+    { name, state, leads: node.name === leader, address: node.control, age: node.heartbeat_age_millis },
+    site && h("small", {}, `Site ${site}`),
+  );
 }
 
 /** @param {StorageNode} node @param {Cluster} cluster @param {boolean} showLoad */

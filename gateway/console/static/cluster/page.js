@@ -5,6 +5,7 @@ import { fill, h, patch } from "../ui/dom.js";
 import { loading } from "../ui/feedback.js";
 import { bytes, capitalize, describe } from "../ui/format.js";
 import { heading } from "../ui/heading.js";
+import { domainTable } from "./domains.js";
 import { erasureTable } from "./erasure.js";
 import { clusterGraph } from "./graph.js";
 import { serverMap } from "./map.js";
@@ -37,6 +38,7 @@ export function clusterPage({ isAdmin, signal }, onStatus) {
     const details = status && [
       h("p", "card padded", h("strong", {}, "May fail: "), ...withCode(status.may_fail_text)),
       figures(status, isAdmin),
+      status.clusters.length > 1 && status.failure_domains.length > 0 && domainTable(status.failure_domains, isAdmin),
       ...serverMap(status, isAdmin),
       clusterGraph(status),
       status.space && spaceChart(status.space, isAdmin),

@@ -20,6 +20,7 @@ export function expireStatus(status) {
     names: { ...status.names, leader: null },
     supernodes: status.supernodes.map(withoutReport),
     clusters: status.clusters.map((cluster) => expireReport({ ...cluster, report_age_millis: null })),
+    failure_domains: [],
     gateways: [],
     replication: null,
     tiers: [],
