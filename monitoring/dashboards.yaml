@@ -1070,6 +1070,13 @@
           unit: short
           queries:
             '{{node}}': max by (node) (dbfs_gateway_transfers_waiting{@})
+        - title: Failovers in 5 minutes
+          description: >-
+            Uploads that left a failed cluster, normally 0. If `dbfs status` shows no failure, check the network between
+            the gateway and the clusters.
+          unit: short
+          queries:
+            '{{node}}': sum by (node) (increase(dbfs_gateway_failovers_total{@}[5m]))
         - title: Connections
           description: >-
             Open connections. They follow the number of clients; steady growth suggests a client that leaks them.
@@ -1527,10 +1534,11 @@
         - title: Errors in 5 minutes
           description: >-
             Normally 0. A timeout gives the program `EIO`, a conflict leaves a conflict copy, and an unsaved file goes
-            to the recovery directory. Read the mount's log.
+            to the recovery directory. A failover only delays a write. Read the mount's log.
           unit: short
           queries:
             '{{node}} {{volume}} timeouts': sum by (node, volume) (increase(dbfs_mount_timeouts_total{@}[5m]))
+            '{{node}} {{volume}} failovers': sum by (node, volume) (increase(dbfs_mount_failovers_total{@}[5m]))
             '{{node}} {{volume}} conflicts': sum by (node, volume) (increase(dbfs_mount_conflicts_total{@}[5m]))
             '{{node}} {{volume}} unsaved files': sum by (node, volume) (increase(dbfs_mount_unsaved_files_total{@}[5m]))
             '{{node}} {{volume}} refused changes': >-

@@ -31,7 +31,7 @@ use crate::json;
 use crate::names::Entry;
 use crate::progress::Progress;
 use crate::snapshots::{check_writable, live_bucket};
-use crate::upload::{Condition, SendScope, Source, UploadOptions, UploadReceipt};
+use crate::upload::{Condition, FAILOVERS_MAX, SendScope, Source, UploadOptions, UploadReceipt};
 
 /// The buffer between the download and the upload. A file up to this size is uploaded from memory, so that the
 /// supernodes can store it inline.
@@ -130,7 +130,14 @@ impl<'a> Files<'a> {
                 let outcome = self.0.objects().change(copy_change(from, to, &options)?).await;
                 return self.finish_copy(to, options.condition, outcome).await;
             }
-            self.stream_copy(from, to, options).await
+            // The upload cannot repeat a long stream in another cluster, but the source can be read again.
+            for _ in 0..FAILOVERS_MAX {
+                match Box::pin(self.stream_copy(from, to, options.clone())).await {
+                    Err(error) if error.is_cluster_unreachable() => options.progress.record_restart(),
+                    outcome => return outcome,
+                }
+            }
+            Box::pin(self.stream_copy(from, to, options)).await
         })
     }
 

@@ -152,6 +152,11 @@ impl Error {
         }
     }
 
+    /// Whether an upload has given up its cluster, and will never be published. A new upload avoids that cluster.
+    pub fn is_cluster_unreachable(&self) -> bool {
+        self.error_code() == ErrorCode::ClusterUnreachable
+    }
+
     /// The cause of a failed upload, without the wrapping errors.
     pub fn root_cause(&self) -> &Self {
         match self {

@@ -32,6 +32,7 @@ pub(crate) async fn run(gateway: &Gateway, name: String) {
 async fn send_heartbeats(gateway: &Gateway, shared: &Mutex<GatewayReport>) {
     let (seams, metrics) = (&gateway.seams, &gateway.metrics);
     let (mut system, mut was_registered) = (System::new().ok(), None);
+    let mut counted_failovers = 0;
     loop {
         let report = {
             let mut report = shared.lock();
@@ -43,6 +44,10 @@ async fn send_heartbeats(gateway: &Gateway, shared: &Mutex<GatewayReport>) {
             report.clone()
         };
         let link = gateway.link.read().clone();
+        // The count of a link that has replaced another begins at 0.
+        let failovers = link.failovers();
+        metrics.failovers.inc_by(failovers.checked_sub(counted_failovers).unwrap_or(failovers));
+        counted_failovers = failovers;
         let outcome = link.heartbeat(&report).await;
         metrics.registered.set(outcome.is_ok().into());
         if outcome.is_ok() {

@@ -29,6 +29,8 @@ server::metrics! {
         memory_bytes: IntGauge = "dbfs_gateway_memory_reserved_bytes",
         /// Transfers that wait for memory.
         transfers_waiting: IntGauge = "dbfs_gateway_transfers_waiting",
+        /// Uploads that left a failed cluster. Each started again in another cluster, or was answered with status 503.
+        failovers: IntCounter = "dbfs_gateway_failovers_total",
         /// Anonymous reads, by the request limit that refused them: `none`, `total` or `address`.
         anonymous_requests: IntCounterVec = "dbfs_gateway_anonymous_requests_total" ["limit"],
         /// Anonymous requests in progress.

@@ -98,6 +98,8 @@ fn errno_of(error: &client::Error) -> Errno {
         ErrorCode::ReadOnly => Errno::ROFS,
         ErrorCode::Leased => Errno::BUSY,
         ErrorCode::AccessLimit => Errno::NOLCK,
+        // A synchronous bucket lacks a cluster, which may stay away for days.
+        ErrorCode::NotEnoughClusters => Errno::HOSTDOWN,
         _ if error.kind().is_passing() || error.is_upload_over() => PASSING,
         _ => match error.kind() {
             Kind::NotFound => Errno::STALE,

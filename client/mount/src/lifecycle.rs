@@ -122,6 +122,7 @@ impl Filesystem {
         Statistics {
             memory_bytes: self.context.staging.memory_bytes(),
             staging_bytes: self.context.staging.disk_bytes(),
+            failovers: self.servers.client.connection().failovers(),
             cache: self.servers.cache.statistics(),
             queued_changes: state.queue.count_unfinished(),
             delegations: state.tree.delegations.in_use().count() as u64,

@@ -29,6 +29,8 @@ pub struct Statistics {
     pub written_bytes: u64,
     /// The content that was sent to the servers.
     pub uploaded_bytes: u64,
+    /// Uploads that left a failed cluster.
+    pub failovers: u64,
     pub patches: u64,
     /// Patches that the supernodes could not hold.
     pub refused_patches: u64,

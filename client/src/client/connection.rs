@@ -41,6 +41,11 @@ impl Connection<'_> {
         self.0.0.descriptors.files_at_once()
     }
 
+    /// How many uploads have left a failed cluster for another one.
+    pub fn failovers(self) -> u64 {
+        self.0.0.cluster_failures.failovers()
+    }
+
     /// The outcomes of lookups in the shared cache; `None` if no cache is configured.
     pub fn cache_counts(self) -> Option<CacheCounts> {
         self.0.0.shared_cache.as_ref().map(|cache| cache.counts())

@@ -25,7 +25,7 @@ use crate::routing::Router;
 
 /// How long an update waits for the old version's manifest. After this time, the update sends the whole file, possibly
 /// to another cluster.
-const MANIFEST_WAIT_MAX: Duration = Duration::from_secs(10);
+const MANIFEST_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The version whose unchanged chunks an update keeps.
 pub(crate) struct BaseVersion {
@@ -40,6 +40,28 @@ pub(crate) struct BaseVersion {
     pub(crate) digests: Vec<Digest>,
     /// The indices of the chunks that patches have changed; `None` if the patches were not read.
     patched: Option<BTreeSet<u64>>,
+}
+
+impl Reader {
+    /// Whether a cluster that stores the version answers within a few seconds. If none does, only a patch can change
+    /// the file without replacing it.
+    pub fn is_reachable(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let version = self.version().direct();
+            let Some(best) = version.holders.best(&[]) else { return true };
+            let clock = &version.router.settings.seams.clock;
+            let failures = &version.router.cluster_failures;
+            if failures.unreachable(clock.now()).contains(&best.id) {
+                return false;
+            }
+            let page = clock.timeout(MANIFEST_WAIT_MAX, version.page(0, 1)).await;
+            let is_silent = page.is_none_or(|page| page.is_err_and(|error| error.kind().is_passing()));
+            if is_silent {
+                failures.record_unreachable(best.id, clock.now());
+            }
+            !is_silent
+        })
+    }
 }
 
 impl BaseVersion {
@@ -108,7 +130,7 @@ impl BaseVersion {
         let is_usable = version.offset() == 0 && (version.has_patches || version.size == size);
         let Some(best) = best.filter(|_| is_usable) else { return Ok(None) };
         let Some(first) = clock.timeout(MANIFEST_WAIT_MAX, version.page(0, PAGE_CHUNKS_MAX)).await else {
-            best.record_failure(clock.now());
+            version.router.cluster_failures.record_unreachable(best.id, clock.now());
             return Ok(None);
         };
         let first = first?;

@@ -87,6 +87,11 @@ impl GatewayLink {
         Client(Arc::new(self.0.for_forwarded_request(token, address)))
     }
 
+    /// Like [`crate::handles::Connection::failovers`], for all requests together.
+    pub fn failovers(&self) -> u64 {
+        self.0.cluster_failures.failovers()
+    }
+
     /// Registers the gateway, learns the supernodes and their limits, and closes idle data connections. Call this every
     /// second.
     ///

@@ -1,12 +1,12 @@
 //! A client's state for one cluster, shared by all its transfers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::{ClusterId, NodeId};
 use common::time::{Clock, Instant};
 use common::tls::{self, Reloadable, Role};
 use futures::future::{Either, select};
-use parking_lot::Mutex;
 use proto::bulk::dial::{Deadlines, Dialer, Target};
 use proto::bulk::error::Error as DataError;
 use proto::bulk::pool::{self, Pool};
@@ -15,14 +15,13 @@ use proto::files::v1 as files;
 use proto::names::v1 as names;
 use rustls::ClientConfig;
 
+use super::cluster_failures::ClusterFailures;
 use super::copy_reports::CopyReports;
 use super::node_health::{NodeHealth, NodeProblem};
 use super::request_queue::Batcher;
 use crate::error::Error;
 use crate::settings::Settings;
 
-/// How long reads prefer other clusters after a cluster has failed.
-const AVOIDED_FOR: Duration = Duration::from_secs(30);
 /// With a smaller pool, descriptors are too scarce to probe every node that is merely late.
 const PROBING_CONNECTIONS_MIN: usize = 64;
 
@@ -41,8 +40,7 @@ pub(crate) struct Cluster {
     pub(super) plans: Batcher<files::PlanChunksRequest, files::PlanChunksReply>,
     pub(super) seals: Batcher<files::SealRequest, files::SealReply>,
     pub(super) manifests: Batcher<files::GetManifestRequest, files::GetManifestReply>,
-    /// When the cluster last failed to serve a read.
-    failed_at: Mutex<Option<Instant>>,
+    failures: Arc<ClusterFailures>,
     probes_late_nodes: bool,
 }
 
@@ -53,6 +51,7 @@ impl Cluster {
         id: ClusterId,
         location: &names::ClusterLocation,
         limits: pool::Limits,
+        failures: Arc<ClusterFailures>,
     ) -> Result<Self, Error> {
         let role = Role::Chunkserver(location.name.clone());
         // Fail early if the cluster's name is not valid in a certificate.
@@ -75,7 +74,7 @@ impl Cluster {
             plans: Batcher::default(),
             seals: Batcher::default(),
             manifests: Batcher::default(),
-            failed_at: Mutex::default(),
+            failures,
             probes_late_nodes: limits.connections_max >= PROBING_CONNECTIONS_MIN,
         })
     }
@@ -99,12 +98,12 @@ impl Cluster {
 
     /// Makes reads prefer other clusters for a while.
     pub(crate) fn record_failure(&self, now: Instant) {
-        *self.failed_at.lock() = Some(now);
+        self.failures.record_failure(self.id, now);
     }
 
     /// The time of the last failure; `None` unless it is recent enough that reads should prefer other clusters.
     pub(crate) fn recent_failure(&self, now: Instant) -> Option<Instant> {
-        self.failed_at.lock().filter(|at| now < *at + AVOIDED_FOR)
+        self.failures.recent_failure(self.id, now)
     }
 
     /// Finds which of two nodes hangs. A node hangs if it does not answer a new connection while the other does. If

@@ -40,6 +40,7 @@ impl Router {
             data_tls: self.data_tls.clone(),
             supernodes: Arc::clone(&self.supernodes),
             entry: Arc::clone(&self.entry),
+            cluster_failures: Arc::clone(&self.cluster_failures),
             login_pools: self.login_pools.clone(),
             shared_cache: self.shared_cache.clone(),
             names_clock: Arc::clone(&self.names_clock),

@@ -140,7 +140,7 @@ mod tests {
         let (id, location) =
             (ClusterId::new([1; 16]), ClusterLocation { name: "alpha".to_owned(), ..Default::default() });
         let at = |millis| Instant::default() + Duration::from_millis(millis);
-        let create = || Cluster::new(&settings, &pools.data_tls, id, &location, Limits::default());
+        let create = || Cluster::new(&settings, &pools.data_tls, id, &location, Limits::default(), Arc::default());
         let get = |token: &str, millis| pools.get_or_create(token, id, at(millis), create).unwrap();
 
         let busy = get("busy", 0);

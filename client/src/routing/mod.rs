@@ -9,6 +9,7 @@
 mod batches;
 mod call;
 mod cluster;
+mod cluster_failures;
 mod convoy;
 mod copy_reports;
 mod enter;
@@ -61,6 +62,7 @@ use crate::settings::{Seams, Settings};
 use crate::shared_cache::SharedCache;
 use crate::throttle::Throttle;
 use crate::waits::WaitReporter;
+use cluster_failures::ClusterFailures;
 use login_pools::LoginPools;
 use request_queue::RequestQueues;
 use session::Session;
@@ -85,6 +87,7 @@ pub(crate) struct Router {
     supernodes: Arc<RemoteGroup>,
     entry: Arc<home::DiscoveryState>,
     clusters: Mutex<BTreeMap<ClusterId, Arc<Cluster>>>,
+    pub(crate) cluster_failures: Arc<ClusterFailures>,
     /// The per-login connection pools, which a gateway uses instead of `clusters`.
     login_pools: Option<Arc<LoginPools>>,
     /// The IP address of the user for whom a gateway calls.
@@ -157,6 +160,7 @@ impl Router {
             supernodes: Arc::new(supernodes),
             entry: Arc::default(),
             clusters: Mutex::default(),
+            cluster_failures: Arc::default(),
             login_pools: None,
             forwarded_for: None,
             reporting: TaskTracker::new(),
@@ -223,8 +227,10 @@ impl Router {
     pub(crate) fn cluster(&self, location: &names::ClusterLocation) -> Result<Arc<Cluster>, Error> {
         let id = Self::cluster_id(location)?;
         self.update_home_members(location);
-        let create =
-            |pooled| Cluster::new(&self.settings, &self.data_tls, id, location, self.descriptors.pool_limits(pooled));
+        let create = |pooled| {
+            let limits = self.descriptors.pool_limits(pooled);
+            Cluster::new(&self.settings, &self.data_tls, id, location, limits, Arc::clone(&self.cluster_failures))
+        };
         if let Some(pools) = &self.login_pools {
             let (token, now) = (self.token().unwrap_or_default(), self.settings.seams.clock.now());
             return pools

@@ -71,7 +71,7 @@ impl Checkpoint {
         self.0.started.notify_one();
     }
 
-    /// Waits until the upload is open. Wakes a single waiter.
+    /// Waits until the upload is open, or is opened again in another cluster. Wakes a single waiter.
     pub async fn started(&self) {
         self.0.started.notified().await;
     }

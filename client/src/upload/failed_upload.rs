@@ -46,7 +46,9 @@ pub(super) fn open_error(error: Error, key: UploadKey, path: &RemotePath, option
 
 /// Whether the error proves that the upload does not exist. After any other error, the upload may exist.
 pub(super) fn proves_absence(error: &Error) -> bool {
-    error.is_denied() || matches!(error.kind(), Kind::NotFound | Kind::Full | Kind::Conflict)
+    error.is_denied()
+        || matches!(error.kind(), Kind::NotFound | Kind::Full | Kind::Conflict)
+        || error.error_code() == ErrorCode::NotEnoughClusters
 }
 
 /// Whether the servers refused the login. Servers check the login before they look up the key, so this error says
@@ -63,7 +65,6 @@ fn is_access_lost(error: &Error) -> bool {
 /// The context for ending an upload that failed or was interrupted.
 pub(super) struct FailedUpload<'a> {
     pub(super) session: &'a OpenedUpload,
-    pub(super) key: UploadKey,
     pub(super) options: &'a UploadOptions,
     /// The source, if it can be read again.
     pub(super) source: Option<Arc<SeekableSource>>,
@@ -79,10 +80,10 @@ impl FailedUpload<'_> {
         let wait = session.router.settings.limits.outcome_wait_max;
         let mut outcome = session::abort(&session.router, session.upload, wait).await;
         if session.is_repeatable() && matches!(&outcome, Err(error) if error.kind() == Kind::NotFound) {
-            outcome = abort_by_key(&session.router, self.key, &path, self.options, wait).await;
+            outcome = abort_by_key(&session.router, session.key, &path, self.options, wait).await;
         }
         let unknown =
-            |cause| Error::OutcomeUnknown { path: path.clone(), upload, key: self.key.key, source: Box::new(cause) };
+            |cause| Error::OutcomeUnknown { path: path.clone(), upload, key: session.key.key, source: Box::new(cause) };
         let source = match outcome {
             Ok(UploadOutcome::Published(entry)) => match self.verify_published_content(&entry).await {
                 Ok(()) => return Ok(session.receipt_of_entry(entry, false).await),

@@ -73,6 +73,16 @@ impl ChunkSender {
         length: u64,
         build: impl FnOnce() -> Frames + Send + 'static,
     ) -> Result<AckedChunk, Error> {
+        self.send(&self.prepare_frames(index, length, build).await?).await
+    }
+
+    /// The first half of [`ChunkSender::send_frames`].
+    pub(super) async fn prepare_frames(
+        &self,
+        index: u32,
+        length: u64,
+        build: impl FnOnce() -> Frames + Send + 'static,
+    ) -> Result<ChunkJob, Error> {
         if !(1..=self.session.chunk_bytes).contains(&length) {
             return Err(Error::Invalid(format!("a chunk cannot have {length} bytes")));
         }
@@ -84,7 +94,7 @@ impl ChunkSender {
             Ok(BufferedChunk::complete(frames.complete, ChunkEnd::of(offset, length, &hasher)))
         };
         let source = ChunkSource::Held(Arc::new(run_blocking(hash).await?));
-        self.send(&ChunkJob { index, source }).await
+        Ok(ChunkJob { index, source })
     }
 }
 

@@ -11,3 +11,15 @@ pub struct UploadKey {
     /// The cluster time of the names group when the key was created. Keys older than the dedupe window are refused.
     pub born: ClusterTime,
 }
+
+impl UploadKey {
+    /// The key under which the upload continues in another cluster. It is derived, so that a retry with this key finds
+    /// that session. The supernodes check `born` only when they open a session.
+    pub(super) fn successor(self, born: ClusterTime) -> Self {
+        let mut bytes = *self.key.bytes();
+        // The first six bytes are a timestamp, which keeps new keys adjacent in the supernodes' indexes.
+        let (_, random) = bytes.split_at_mut(6);
+        blake3::Hasher::new().update(b"failover").update(self.key.bytes()).finalize_xof().fill(random);
+        Self { key: IdempotencyKey::new(bytes), born }
+    }
+}

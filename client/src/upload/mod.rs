@@ -4,7 +4,8 @@
 //! supernodes, [`plans`] asks the cluster where to store the chunks, and [`send`] sends the chunks that [`source`]
 //! supplies. Then [`seal`] commits the chunks as a version, and [`resend`] resends any chunks that were lost before the
 //! seal. If an opened upload fails, [`failed_upload`] commits an abort at the supernodes before reporting the failure,
-//! unless it learns that the upload was published after all.
+//! unless it learns that the upload was published after all. If [`failover`] has given up the cluster, the upload then
+//! starts again in another one.
 //!
 //! Invariant (P1, P4): success means that the names group published the version. Failure means that the version will
 //! never be published.
@@ -16,10 +17,12 @@ mod condition;
 mod details;
 mod draft;
 mod failed_upload;
+mod failover;
 mod frames;
 mod growth;
 mod inline;
 mod key;
+mod liveness;
 mod mount_calls;
 mod options;
 mod plan_cache;
@@ -48,11 +51,14 @@ use proto::{ASKED_CHUNK_BYTES_MIN, chunk_size};
 pub use append::{AppendError, AppendOptions, Appended};
 pub(crate) use append::{append, check_append, upload_blob};
 pub use checkpoint::{Checkpoint, ResumeState};
-pub use chunked::{ChunkBuffer, ChunkWriter, ChunkedOptions, ChunkedUpload, RESUMABLE_CHUNKS_MAX, StoredChunk};
+pub use chunked::{
+    ChunkBuffer, ChunkWriter, ChunkedOptions, ChunkedUpload, CurrentId, RESUMABLE_CHUNKS_MAX, StoredChunk,
+};
 pub use condition::Condition;
 pub use details::UploadDetails;
 pub use draft::{Draft, DraftChunk, DraftOptions, DraftOutcome};
 pub(crate) use failed_upload::{abort, abort_saved_upload};
+pub use failover::FAILOVERS_MAX;
 pub use key::UploadKey;
 pub(crate) use mount_calls::{change_files, look_up_node};
 pub use options::{OnInterrupt, UploadOptions};
@@ -134,13 +140,43 @@ pub(crate) async fn run(
     {
         return Ok(UploadDetails::unreplicated(receipt));
     }
-    // An upload from a stream reuses no chunks of the previous version, because the stream cannot be reread if the
-    // cluster later asks for a skipped chunk.
-    let base = match scope == SendScope::Changes && input.repeatable().is_some() {
-        true => options.shutdown.guard(Box::pin(BaseVersion::find(router, path))).await.flatten(),
-        false => None,
-    };
-    Box::pin(store_in_cluster(router, (input, base, scope), key, path, options, resumed)).await
+    Box::pin(store_with_failover(router, input, scope, key, path, &options, resumed.as_ref())).await
+}
+
+/// Stores `input` in a cluster. If that cluster is given up and the abort has committed, starts again in another one.
+async fn store_with_failover(
+    router: &Arc<Router>,
+    input: Input,
+    scope: SendScope,
+    mut key: UploadKey,
+    path: &RemotePath,
+    options: &UploadOptions,
+    resumed: Option<&ResumedUpload>,
+) -> Result<UploadDetails, Error> {
+    let mut failovers = 0;
+    loop {
+        // An upload from a stream reuses no chunks of the previous version, because the stream cannot be reread if the
+        // cluster later asks for a skipped chunk.
+        let base = match scope == SendScope::Changes && input.repeatable().is_some() {
+            true => options.shutdown.guard(Box::pin(BaseVersion::find(router, path))).await.flatten(),
+            false => None,
+        };
+        let stored = Box::pin(store_in_cluster(router, (input.clone(), base, scope), &mut key, path, options, resumed));
+        let error = match stored.await {
+            Err(error) if error.is_cluster_unreachable() && failovers < FAILOVERS_MAX => error,
+            outcome => return outcome,
+        };
+        // A retry with the caller's key must find the next session, which a leader of release 0.4.0 cannot do (P4).
+        let is_findable = options.key.is_none() || router.has_new_level().await.unwrap_or(false);
+        if !is_findable || !input.rewind().await {
+            return Err(error);
+        }
+        // The upload may have lasted longer than a key is valid.
+        let Ok(fresh) = new_key(router).await else { return Err(error) };
+        key = key.successor(fresh.born);
+        failovers += 1;
+        options.progress.record_restart();
+    }
 }
 
 /// Describes `input` for the request that opens the upload, including the preferred chunk size and cluster.
@@ -166,43 +202,44 @@ fn describe_input(
     UploadHints { chunk_bytes_max, cluster: base.map(|base| base.cluster), ..expected }
 }
 
-/// Opens the upload, and sends and seals `input`. Starts again if the supernodes lose the session.
+/// Opens the upload, and sends and seals `input`. Starts again if the supernodes lose the session. Sets `key` to that
+/// of the session.
 async fn store_in_cluster(
     router: &Arc<Router>,
     (mut input, base, scope): (Input, Option<Arc<BaseVersion>>, SendScope),
-    key: UploadKey,
+    key: &mut UploadKey,
     path: &RemotePath,
-    options: UploadOptions,
-    resumed: Option<ResumedUpload>,
+    options: &UploadOptions,
+    resumed: Option<&ResumedUpload>,
 ) -> Result<UploadDetails, Error> {
     let mut lost = 0;
     let (receipt, session) = loop {
-        let expected = describe_input(router, (&input, base.as_deref(), scope), resumed.as_ref());
-        let opening = Box::pin(session::open(router, key, path, expected, &options));
+        let expected = describe_input(router, (&input, base.as_deref(), scope), resumed);
+        let opening = Box::pin(session::open(router, *key, path, expected, options));
         let opened = options.shutdown.guard(opening).await.unwrap_or(Err(Error::Interrupted));
-        let opened = opened.map_err(|error| failed_upload::open_error(error, key, path, &options))?;
+        let opened = opened.map_err(|error| failed_upload::open_error(error, *key, path, options))?;
         let (session, outcome) = match opened {
             OpenOutcome::InCluster(session, outcome) => (session, outcome),
             OpenOutcome::Inline(entry) => {
-                return inline::recover_receipt(router, input.repeatable(), key, entry, &options)
+                return inline::recover_receipt(router, input.repeatable(), *key, entry, options)
                     .await
                     .map(UploadDetails::unreplicated);
             }
         };
-        let known = resumed.as_ref().map(|resumed| resumed.receipts_for(&session)).unwrap_or_default();
-        options.checkpoint.begin(key, &session, &options, input.stamp(), &known);
+        *key = session.key;
+        let known = resumed.map(|resumed| resumed.receipts_for(&session)).unwrap_or_default();
+        options.checkpoint.begin(&session, options, input.stamp(), &known);
         match outcome {
             UploadOutcome::Open => {}
             ended => {
-                let compared =
-                    failed_upload::resolve_ended_session(&session, ended, input, &options, resumed.is_some());
+                let compared = failed_upload::resolve_ended_session(&session, ended, input, options, resumed.is_some());
                 let receipt = Box::pin(compared).await?;
                 break (receipt, session);
             }
         }
         let again = input.repeatable().filter(|_| expected.repeatable && lost < SESSIONS_LOST_MAX);
         let (source, sealed) = (input.repeatable(), OnceLock::new());
-        let work = Box::pin(send_and_seal(&session, (input, base.clone()), &options, known, &sealed));
+        let work = Box::pin(send_and_seal(&session, (input, base.clone()), options, known, &sealed));
         let cause = match (options.shutdown.guard(work).await, again) {
             (Some(Ok(receipt)), _) => break (receipt, session),
             (Some(Err(error)), Some(again)) if is_session_lost(&error) => {
@@ -220,7 +257,7 @@ async fn store_in_cluster(
             }
             (None, _) => Error::Interrupted,
         };
-        let ending = FailedUpload { session: &session, key, options: &options, source, sealed: sealed.get().copied() };
+        let ending = FailedUpload { session: &session, options, source, sealed: sealed.get().copied() };
         let receipt = Box::pin(ending.abort_or_recover(cause)).await?;
         break (receipt, session);
     };

@@ -250,12 +250,14 @@ async fn send(
 
 /// Registers the upload at the cluster, even if it has no chunks.
 pub(super) async fn register(session: &Arc<OpenedUpload>) -> Result<(), Error> {
-    request_plans(Arc::clone(session), Vec::new()).await.1.map(drop)
+    session.watch(Box::pin(async { request_plans(Arc::clone(session), Vec::new()).await.1.map(drop) })).await
 }
 
-/// Asks the cluster not to abandon the upload if the client falls silent.
+/// Asks the cluster not to abandon the upload if the client falls silent. From then on, the upload does not fail over.
 pub(super) async fn hold(session: &OpenedUpload) -> Result<(), Error> {
     let upload_id = session.upload.get();
     let message = |ticket| files::PlanChunksRequest { ticket, upload_id, hold: true, ..Default::default() };
-    session.ask(CallSpec::leader("hold upload", &session.cluster.group), message).await.map(drop)
+    session.watch(Box::pin(session.ask(CallSpec::leader("hold upload", &session.cluster.group), message))).await?;
+    session.liveness.hold();
+    session.check_cluster()
 }

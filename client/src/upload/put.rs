@@ -1,5 +1,6 @@
 //! One attempt at one chunk: sends its frames to the primary and receives the receipt.
 
+use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -28,6 +29,8 @@ const SOURCE_STALL_MAX: Duration = Duration::from_secs(5);
 const SILENCE_MIN: Duration = Duration::from_millis(250);
 /// How long the primary may send nothing before its link is probed. PROGRESS frames come more often.
 const PRIMARY_SILENCE_MAX: Duration = Duration::from_millis(1500);
+/// How often a put looks for acknowledgements from the primary.
+const PROGRESS_PERIOD: Duration = Duration::from_millis(500);
 /// If a control call takes longer, the client's own network may be the reason for a failed probe.
 const PROMPT_ANSWER_MAX: Duration = Duration::from_secs(1);
 
@@ -86,6 +89,22 @@ pub(super) async fn put(
         outcome = sending => outcome,
         node = watch_for_hung_node(session, plan, moved) => Err(PutError::Hung(node)),
         () = watch_for_broken_link(session, plan, moved) => Err(PutError::Hung(plan.primary.node)),
+        never = record_progress(session, &connected) => match never {},
+    }
+}
+
+/// Records every answer of the primary, so that a slow link does not count as a failed cluster. Written bytes prove
+/// nothing, because socket buffers take them.
+async fn record_progress(session: &OpenedUpload, connected: &OnceLock<Activity>) -> Infallible {
+    let clock = &session.router.settings.seams.clock;
+    let mut before = None;
+    loop {
+        clock.sleep(PROGRESS_PERIOD).await;
+        let read = connected.get().map(Activity::read);
+        if before.is_some() && read != before {
+            session.liveness.record_progress(clock.now());
+        }
+        before = read;
     }
 }
 

@@ -12,18 +12,17 @@
 //! unresponsive nodes, it could acknowledge a chunk that has only one replica.
 
 use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use proto::files::v1 as files;
-use tokio::io::AsyncRead;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::io::StreamReader;
 
 use super::send::AckedChunk;
 use super::session::OpenedUpload;
 use super::source::chunk::{BufferedChunk, BufferedFrames, ChunkSource, ErrorSlot};
+use super::source::frame_reader::FrameReader;
 use super::source::queue::{ChunkJob, ChunkQueue};
 use super::source::stream;
 use crate::buffer::BufferPool;
@@ -109,7 +108,7 @@ pub(super) async fn read(
             let frame = frames.recv().await?;
             Some((Ok::<Bytes, io::Error>(frame.bytes), frames))
         });
-        let mut input: Pin<Box<dyn AsyncRead + Send>> = Box::pin(StreamReader::new(bytes));
+        let mut input = FrameReader::new(StreamReader::new(bytes));
         let holding = stream::buffer_chunk(&mut input, buffers, chunk.offset, chunk.length, &held);
         let (served, whole) = tokio::join!(serving, holding);
         let served = served.map_err(|failure| failure.error)?;
@@ -149,7 +148,7 @@ async fn locate(session: &OpenedUpload, stored: &AckedChunk) -> Result<Arc<Chunk
         receipt: Some((&stored.receipt).into()),
     };
     let spec = CallSpec::any("locate chunk", &session.cluster.group);
-    let located = session.ask(spec, message).await?;
+    let located = session.watch(Box::pin(session.ask(spec, message))).await?;
     let statement = &stored.receipt.statement;
     let offset = u64::from(statement.index) * session.chunk_bytes;
     let chunk = located_chunk(located, offset, &session.cluster)?;

@@ -8,7 +8,6 @@ use proto::bulk::receipt::Receipt;
 use proto::objects::Purpose;
 
 use super::checkpoint::{Checkpoint, FORMAT, ResumeState, decode, encode};
-use super::key::UploadKey;
 use super::options::UploadOptions;
 use super::session::OpenedUpload;
 use super::source::stamp::SourceStamp;
@@ -18,7 +17,6 @@ impl Checkpoint {
     /// Stores the state of a newly opened upload, with the `known` receipts of an earlier run.
     pub(super) fn begin(
         &self,
-        key: UploadKey,
         session: &OpenedUpload,
         options: &UploadOptions,
         source: Option<SourceStamp>,
@@ -31,7 +29,7 @@ impl Checkpoint {
         let receipts = known.iter().map(|(index, receipt)| (*index, encode(receipt))).collect();
         self.set(ResumeState {
             format: FORMAT,
-            key,
+            key: session.key,
             path: session.path.to_string(),
             condition: options.condition,
             metadata: options.metadata.clone(),
@@ -112,6 +110,7 @@ impl ResumedUpload {
 #[cfg(test)]
 mod tests {
     use super::super::condition::Condition;
+    use super::super::key::UploadKey;
     use super::*;
     use common::ids::{AttemptId, ClusterUploadSeq, Digest, IdempotencyKey, VersionId};
     use common::time::ClusterTime;

@@ -50,6 +50,15 @@ pub(super) async fn seal(
     chunks: &StoredChunks,
     content: Content,
 ) -> Result<SealOutcome, Error> {
+    session.watch(Box::pin(send_seal(session, base, chunks, content))).await
+}
+
+async fn send_seal(
+    session: &OpenedUpload,
+    base: Option<&BaseVersion>,
+    chunks: &StoredChunks,
+    content: Content,
+) -> Result<SealOutcome, Error> {
     let kept = match base.filter(|_| !chunks.kept.is_empty()) {
         Some(base) => Some(base.kept_chunks(chunks.kept.keys().copied().collect()).await),
         None => None,

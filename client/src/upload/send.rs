@@ -190,8 +190,15 @@ impl ChunkSender {
         self.plans.plan(job.index, avoid, Some(length)).await
     }
 
-    /// Sends one chunk, with retries, until it is stored.
+    /// Sends one chunk, with retries, until it is stored or the upload gives up its cluster.
     pub(super) async fn send(&self, job: &ChunkJob) -> Result<AckedChunk, Error> {
+        let stored = self.session.watch(Box::pin(self.send_to_nodes(job))).await?;
+        self.session.liveness.record_progress(self.session.router.settings.seams.clock.now());
+        self.session.router.cluster_failures.record_recovery(self.session.cluster_id);
+        Ok(stored)
+    }
+
+    async fn send_to_nodes(&self, job: &ChunkJob) -> Result<AckedChunk, Error> {
         let settings = &self.session.router.settings;
         let mut backoff = CHUNK_RETRY.start();
         let mut busy_backoff = BusyBackoff::new();
@@ -228,14 +235,9 @@ impl ChunkSender {
                     "node is busy; retrying the chunk after a backoff"
                 );
                 let Some(wait) = busy_backoff.next_delay(settings, data.retry_after()) else {
-                    return Err(Error::ChunkNotStored {
-                        index: job.index,
-                        tries: tries + 1,
-                        source: self
-                            .session
-                            .router
-                            .attach_request_id(Box::new(FailureAttribution::of(&error, &plan).error)),
-                    });
+                    let cause = Box::new(FailureAttribution::of(&error, &plan).error);
+                    let source = self.session.router.attach_request_id(cause);
+                    return Err(Error::ChunkNotStored { index: job.index, tries: tries + 1, source });
                 };
                 waits.report(begun, "store a chunk", data);
                 busy = Some(node).filter(|node| !failed.nodes.contains(node));
@@ -244,6 +246,9 @@ impl ChunkSender {
             }
             busy_backoff.record_progress();
             tries += 1;
+            if tries > 1 {
+                self.session.liveness.record_failing_chunk();
+            }
             let blame = FailureAttribution::of(&error, &plan);
             if let Some(hung) = plan.targets().find(|it| matches!(error, PutError::Hung(node) if node == it.node)) {
                 self.session.cluster.avoid(hung, NodeProblem::Down, settings.seams.clock.now());

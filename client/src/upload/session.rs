@@ -18,6 +18,7 @@ use proto::control::Rpc;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as names;
 
+use super::liveness::Liveness;
 use super::purpose::{self, PurposeFields};
 use super::{Condition, UploadKey, UploadOptions};
 use crate::buffer::BufferPool;
@@ -30,10 +31,18 @@ use crate::ticket::{Ticket, TicketCache};
 
 /// The shortest chunk length that the client accepts from a supernode.
 const CHUNK_BYTES_MIN: u64 = 64 << 10;
+/// The supernodes' limit on the clusters that one upload avoids.
+const AVOIDED_CLUSTERS_MAX: usize = 64;
+/// How often an upload to a synchronous bucket asks again if too few clusters are available. The supernodes need a
+/// moment to record that a cluster has returned.
+const MISSING_CLUSTER_RETRIES: u32 = 4;
+const MISSING_CLUSTER_PAUSE: Duration = Duration::from_millis(500);
 
 /// An upload that the supernodes have opened.
 pub(super) struct OpenedUpload {
     pub(super) router: Arc<Router>,
+    /// The key of this session. After a failover, it is a successor of the caller's key.
+    pub(super) key: UploadKey,
     pub(super) upload: UploadId,
     pub(super) path: RemotePath,
     pub(super) chunk_bytes: u64,
@@ -47,8 +56,11 @@ pub(super) struct OpenedUpload {
     pub(super) buffers: BufferPool,
     /// Set from the reply to the seal. See [`super::UploadDetails::is_at_target`].
     pub(super) is_at_target: AtomicBool,
+    pub(super) liveness: Liveness,
+    pub(super) ticket: TicketCache,
+    /// Whether there were other clusters when the upload was opened. `None` if the supernode runs release 0.4.0.
+    has_other_clusters: Option<bool>,
     request: names::OpenUploadRequest,
-    ticket: TicketCache,
     /// Set for a small file whose content is at hand, so that its steps follow each other without a pause.
     convoy: Option<ConvoyMember>,
 }
@@ -100,7 +112,8 @@ pub(super) struct UploadHints {
     pub(super) cluster: Option<ClusterId>,
 }
 
-/// Opens the upload, or finds the one that was opened earlier with the same key.
+/// Opens the upload, or finds the one that was opened earlier with the same key. If an earlier call with the caller's
+/// key has failed over, finds its last session (P4).
 pub(super) async fn open(
     router: &Arc<Router>,
     key: UploadKey,
@@ -108,7 +121,32 @@ pub(super) async fn open(
     expected: UploadHints,
     options: &UploadOptions,
 ) -> Result<OpenOutcome, Error> {
+    let open = |key, only_existing| Box::pin(open_session(router, key, path, expected, options, only_existing));
+    let mut opened = open(key, false).await?;
+    while let OpenOutcome::InCluster(session, UploadOutcome::Aborted) = &opened
+        && options.key.is_some()
+        && session.has_other_clusters.is_some()
+    {
+        let successor = session.key.successor(key.born);
+        match open(successor, true).await {
+            Err(error) if error.error_code() == ErrorCode::UploadNotFound => break,
+            found => opened = found?,
+        }
+    }
+    Ok(opened)
+}
+
+async fn open_session(
+    router: &Arc<Router>,
+    key: UploadKey,
+    path: &RemotePath,
+    expected: UploadHints,
+    options: &UploadOptions,
+    only_existing: bool,
+) -> Result<OpenOutcome, Error> {
     let PurposeFields { metadata, purpose } = purpose::encode(router, options)?;
+    let avoided_cluster_ids = avoided_clusters(router, None);
+    let home = expected.cluster.map_or_else(|| router.home_id(), |id| id.bytes().to_vec().into());
     let request = names::OpenUploadRequest {
         idempotency_key: key.key.bytes().to_vec().into(),
         key_born_millis: key.born.as_millis(),
@@ -120,8 +158,12 @@ pub(super) async fn open(
         purpose,
         repeatable: expected.repeatable,
         chunk_bytes_max: expected.chunk_bytes_max,
-        home_cluster_id: expected.cluster.map_or_else(|| router.home_id(), |id| id.bytes().to_vec().into()),
+        // A supernode of release 0.4.0 ignores the avoided clusters.
+        home_cluster_id: if avoided_cluster_ids.contains(&home) { Bytes::new() } else { home },
+        avoided_cluster_ids,
+        only_existing,
         request_id: router.item_request_id(),
+        ..names::OpenUploadRequest::default()
     };
     let is_small = expected.size.is_some_and(|size| size <= BATCHED_FILE_BYTES_MAX);
     let convoy = (expected.repeatable && is_small).then(|| router.join_convoy());
@@ -148,12 +190,15 @@ pub(super) async fn open(
         cluster_policy: wire.cluster_policy.map(ClusterPolicy::from).unwrap_or_default(),
         buffers: BufferPool::default(),
         is_at_target: AtomicBool::new(false),
+        liveness: Liveness::new(),
+        has_other_clusters: wire.failover.as_ref().map(|advice| advice.has_other_clusters),
         router: Arc::clone(router),
+        key,
         upload: UploadId::new(wire.upload_id),
         path: path.clone(),
         chunk_bytes: wire.chunk_bytes,
         cluster_name: location.name,
-        request,
+        request: names::OpenUploadRequest { only_existing: false, ..request },
         convoy,
         ticket: TicketCache::new(ticket_of(router, &wire)),
     };
@@ -162,7 +207,24 @@ pub(super) async fn open(
 
 async fn send_open(router: &Router, request: &names::OpenUploadRequest) -> Result<names::UploadSession, Error> {
     let spec = CallSpec::leader("open upload", router.supernodes());
+    for _ in 0..MISSING_CLUSTER_RETRIES {
+        match router.ask(spec, request.clone()).await {
+            Err(error) if error.error_code() == ErrorCode::NotEnoughClusters => {}
+            outcome => return outcome,
+        }
+        router.settings.seams.clock.sleep(MISSING_CLUSTER_PAUSE).await;
+    }
     router.ask(spec, request.clone()).await
+}
+
+/// The ids of the clusters that this process has recently found unreachable, and that of `suspect`.
+fn avoided_clusters(router: &Router, suspect: Option<ClusterId>) -> Vec<Bytes> {
+    let mut ids = router.cluster_failures.unreachable(router.settings.seams.clock.now());
+    if let Some(suspect) = suspect.filter(|suspect| !ids.contains(suspect)) {
+        ids.truncate(AVOIDED_CLUSTERS_MAX - 1);
+        ids.push(suspect);
+    }
+    ids.iter().take(AVOIDED_CLUSTERS_MAX).map(|id| Bytes::copy_from_slice(id.bytes())).collect()
 }
 
 fn ticket_of(router: &Router, wire: &names::UploadSession) -> Ticket {
@@ -187,6 +249,20 @@ impl OpenedUpload {
         self.request.repeatable
     }
 
+    pub(super) fn may_fail_over(&self) -> bool {
+        self.has_other_clusters == Some(true)
+    }
+
+    /// Fails if the upload has given up its cluster.
+    pub(super) fn check_cluster(&self) -> Result<(), Error> {
+        if !self.liveness.is_given_up() {
+            return Ok(());
+        }
+        let message = format!("cluster {} is unreachable or has failed", self.cluster_name);
+        let error = RpcError::new(Kind::Retry, ErrorCode::ClusterUnreachable, message).hint("repeat the upload");
+        Err(Error::Call { call: "upload", source: self.router.attach_request_id(Box::new(error)) })
+    }
+
     pub(super) fn can_keep_chunks_of(&self, base: &BaseVersion) -> bool {
         (base.cluster, base.chunk_bytes) == (self.cluster_id, self.chunk_bytes)
     }
@@ -198,6 +274,7 @@ impl OpenedUpload {
         spec: CallSpec<'_>,
         message: impl Fn(Bytes) -> Q + Send + Sync,
     ) -> Result<Q::Reply, Error> {
+        self.check_cluster()?;
         let spec = CallSpec { busy_give_up_after: self.router.transfer_retry_timeout(), ..spec };
         self.ticket.ask(&self.router, spec, &|| Box::pin(self.request_ticket()), message).await
     }
@@ -236,7 +313,21 @@ impl OpenedUpload {
     }
 
     async fn request_ticket(&self) -> Result<Ticket, Error> {
-        let wire = send_open(&self.router, &self.request).await?;
+        let wire = self.reopen(None).await?;
+        // This also stops the keep-alive requests of an idle upload, which no watch covers.
+        if wire.failover.as_ref().is_some_and(|advice| advice.is_retired) {
+            self.router.cluster_failures.record_unreachable(self.cluster_id, self.router.settings.seams.clock.now());
+            self.liveness.give_up(true);
+        }
+        Ok(ticket_of(&self.router, &wire))
+    }
+
+    /// Repeats the request that opened the upload, and learns the cluster's current members. The reply's advice assumes
+    /// that the cluster `suspect` is unreachable. Fails if the session was aborted or lost.
+    pub(super) async fn reopen(&self, suspect: Option<ClusterId>) -> Result<names::UploadSession, Error> {
+        let avoided_cluster_ids = avoided_clusters(&self.router, suspect);
+        let request = names::OpenUploadRequest { avoided_cluster_ids, ..self.request.clone() };
+        let wire = send_open(&self.router, &request).await?;
         if wire.upload_id == self.upload.get() {
             // An aborted upload gets no ticket, which the cluster would report as a missing right.
             if wire.status.as_ref().is_some_and(|status| status.state() == names::UploadState::Aborted) {
@@ -247,7 +338,7 @@ impl OpenedUpload {
             if let Some(location) = &wire.cluster {
                 self.router.cluster(location)?;
             }
-            return Ok(ticket_of(&self.router, &wire));
+            return Ok(wire);
         }
         Err(if self.is_repeatable() {
             Error::Refused {

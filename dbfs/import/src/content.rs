@@ -99,8 +99,13 @@ impl Staged {
             options.metadata = target.metadata;
             options.purpose = Some(target.purpose);
             let mut upload = Box::new(session.client.uploads().open_chunked(&target.path, options).await?);
+            let first_id = upload.id();
+            session.open_uploads.lock().insert(first_id);
+            let sent = Box::pin(send_chunks(&mut reader, &mut upload)).await;
+            // A failover changes the id.
+            session.open_uploads.lock().remove(&first_id);
             session.open_uploads.lock().insert(upload.id());
-            if let Err(error) = Box::pin(send_chunks(&mut reader, &mut upload)).await {
+            if let Err(error) = sent {
                 abort(session, upload.id()).await;
                 return Err(error);
             }

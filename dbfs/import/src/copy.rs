@@ -13,7 +13,7 @@ use s3_client::source::{self, Head, Listed, Portion};
 
 use super::attributes::Described;
 use super::content::{self, Staged, Target, WHOLE_BYTES_MAX};
-use super::error::Error;
+use super::error::{Error, with_failover};
 use super::multipart::{self, Layout};
 use super::report::Outcome;
 use super::sequence::Turn;
@@ -68,7 +68,7 @@ async fn attempt(session: &Arc<Session>, listed: &Listed, turn: &Turn) -> Result
     } else if let Some(layout) = Layout::read(session, listed).await? {
         Box::pin(copy_parts(session, listed, layout, turn)).await
     } else {
-        Box::pin(copy_content(session, listed, turn)).await
+        with_failover(|| Box::pin(copy_content(session, listed, turn))).await
     };
     match copied {
         Err(error @ Error::Omitted(_)) => find_copy(session, listed).await.ok_or(error),

@@ -1,6 +1,7 @@
 //! Decides whether a failure concerns one version or the whole run.
 
 use cli::output::failure::{Exit, Failure};
+use client::upload::FAILOVERS_MAX;
 use proto::error::ErrorCode;
 use s3_client::source;
 use tokio::task::JoinError;
@@ -46,6 +47,17 @@ impl From<JoinError> for Error {
     fn from(error: JoinError) -> Self {
         Self::Fatal(task_failure(error))
     }
+}
+
+/// Repeats `copy`, which reads its content from the source, if its upload has left a failed cluster.
+pub(super) async fn with_failover<T, F: Future<Output = Result<T, Error>>>(copy: impl Fn() -> F) -> Result<T, Error> {
+    for _ in 0..FAILOVERS_MAX {
+        match copy().await {
+            Err(Error::Fatal(failure)) if failure.code == ErrorCode::ClusterUnreachable => {}
+            outcome => return outcome,
+        }
+    }
+    copy().await
 }
 
 pub(super) fn source_failure(error: source::Error) -> Failure {

@@ -20,7 +20,7 @@ use s3_client::source::{self, Listed, Portion};
 use tokio::task::JoinSet;
 
 use super::content::{Staged, Target, memory_bytes};
-use super::error::Error;
+use super::error::{Error, with_failover};
 use super::session::Session;
 use super::verify::parts_of_etag;
 
@@ -118,15 +118,25 @@ async fn copy_part(
     algorithm: Option<ChecksumAlgorithm>,
 ) -> Result<Part, Error> {
     let _memory = session.budgets.streams.reserve(memory_bytes(part.size)).await;
-    let target = Target::of_part(&session, &listed, upload, part.number)?;
+    with_failover(|| Box::pin(send_part(&session, &listed, upload, part.clone(), algorithm))).await
+}
+
+async fn send_part(
+    session: &Session,
+    listed: &Listed,
+    upload: u64,
+    part: Part,
+    algorithm: Option<ChecksumAlgorithm>,
+) -> Result<Part, Error> {
+    let target = Target::of_part(session, listed, upload, part.number)?;
     let staged = if part.size == 0 {
         Staged::empty(algorithm, target).await?
     } else {
-        let (_, download) = session.source.get(&listed, Portion::Range(part.offset..part.offset + part.size)).await?;
-        Staged::receive(&session, download, part.size, algorithm, ready(Ok(target)).boxed()).await?
+        let (_, download) = session.source.get(listed, Portion::Range(part.offset..part.offset + part.size)).await?;
+        Staged::receive(session, download, part.size, algorithm, ready(Ok(target)).boxed()).await?
     };
     let digests = Some(staged.digests.clone());
-    Ok(Part { version: staged.publish(&session).await?, digests, ..part })
+    Ok(Part { version: staged.publish(session).await?, digests, ..part })
 }
 
 async fn find_upload(session: &Session, listed: &Listed) -> Result<Option<u64>, Error> {

@@ -62,11 +62,13 @@ pub(super) struct Error {
     pub(super) delete_marker: Option<String>,
     /// The header whose precondition does not hold.
     pub(super) condition: Option<&'static str>,
+    /// An upload has left its failed cluster, and has stored nothing.
+    pub(super) is_cluster_unreachable: bool,
 }
 
 impl Error {
     pub(super) fn new(code: Code, message: impl ToString) -> Self {
-        Self { code, message: message.to_string(), delete_marker: None, condition: None }
+        Self { code, message: message.to_string(), delete_marker: None, condition: None, is_cluster_unreachable: false }
     }
 
     pub(super) fn argument(message: impl ToString) -> Self {
@@ -131,6 +133,7 @@ impl From<Problem> for Error {
             ErrorCode::Version => Some("If-Match"),
             _ => None,
         };
+        let is_cluster_unreachable = code == ErrorCode::ClusterUnreachable;
         let code = match (code, status) {
             (ErrorCode::Signature, _) => Code::SignatureDoesNotMatch,
             (ErrorCode::BucketNotFound, _) => Code::NoSuchBucket,
@@ -162,7 +165,7 @@ impl From<Problem> for Error {
             (_, StatusCode::SERVICE_UNAVAILABLE | StatusCode::GONE) => Code::ServiceUnavailable,
             _ => Code::InternalError,
         };
-        Self { condition, ..Self::new(code, detail) }
+        Self { condition, is_cluster_unreachable, ..Self::new(code, detail) }
     }
 }
 

@@ -8,9 +8,8 @@ use std::collections::BTreeMap;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use client::upload::{
-    ChunkWriter, ChunkedOptions, ChunkedUpload, Condition, StoredChunk, UploadOptions, UploadReceipt,
+    ChunkWriter, ChunkedOptions, ChunkedUpload, Condition, CurrentId, StoredChunk, UploadOptions, UploadReceipt,
 };
-use common::ids::UploadId;
 use common::path::RemotePath;
 use common::task;
 use common::units::CHUNK_BYTES_MAX;
@@ -105,7 +104,7 @@ async fn store(
     let mut options = options(caller, body.length, condition, metadata)?;
     options.purpose = purpose;
     let mut upload = caller.uploads().open_chunked(path, options).await?;
-    let guard = AbortGuard::new(caller, upload.id());
+    let guard = AbortGuard::new(caller, &upload);
     if body.length.is_none() {
         // Enforce the bucket's size limit here. If the size is unknown, the supernodes can refuse the file only after
         // the whole upload.
@@ -145,11 +144,11 @@ pub(super) fn chunk_bytes(size: u64, affordable_bytes: u64) -> u64 {
 }
 
 /// Aborts an upload whose request has failed or was cancelled.
-pub(crate) struct AbortGuard(Option<(Caller, UploadId)>);
+pub(crate) struct AbortGuard(Option<(Caller, CurrentId)>);
 
 impl AbortGuard {
-    pub(crate) fn new(caller: &Caller, upload: UploadId) -> Self {
-        Self(Some((caller.clone(), upload)))
+    pub(crate) fn new(caller: &Caller, upload: &ChunkedUpload) -> Self {
+        Self(Some((caller.clone(), upload.current_id())))
     }
 
     pub(crate) fn disarm(mut self) {
@@ -161,7 +160,7 @@ impl Drop for AbortGuard {
     fn drop(&mut self) {
         if let Some((caller, upload)) = self.0.take() {
             // If the abort fails, the upload expires later anyway.
-            task::spawn(async move { caller.uploads().abort(upload).await.ok() });
+            task::spawn(async move { caller.uploads().abort(upload.get()).await.ok() });
         }
     }
 }

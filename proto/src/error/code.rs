@@ -73,6 +73,7 @@ error_codes! {
     ClusterRetired = "E_CLUSTER_RETIRED",
     ClusterSilent = "E_CLUSTER_SILENT",
     ClusterUnknown = "E_CLUSTER_UNKNOWN",
+    ClusterUnreachable = "E_CLUSTER_UNREACHABLE",
     CommandUnknown = "E_COMMAND_UNKNOWN",
     Condition = "E_CONDITION",
     Config = "E_CONFIG",

@@ -94,6 +94,8 @@ codes! {
     ClusterSilent, Unavailable, "A cluster did not commit an administrator's command in time. It may have no leader.",
         "check `dbfs status`, then run the command again";
     ClusterUnknown, Unavailable, "The cluster has not registered with the supernodes yet. It normally registers within seconds, with its next heartbeat.", "check chunkserver.supernodes in the configuration of its nodes";
+    ClusterUnreachable, Unavailable, "The cluster of an upload has failed, and the upload could not start again in \
+        another cluster, for example because its input cannot be read twice. Nothing was stored.", "repeat the upload";
     CommandUnknown, Other, "A member of a Raft group found an unknown command in the log. The members' versions are too far apart.", "install the same version on all members";
     Condition, Usage, "The conditions of the request contradict each other: they require both that the file exists and that it does not.", "";
     Config, Usage, "The configuration is invalid. The message names the file, the line and the key.", "`dbfs \

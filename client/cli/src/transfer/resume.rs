@@ -158,11 +158,11 @@ impl ResumeFile {
                 let mut written = None;
                 loop {
                     let state = checkpoint.current();
-                    let receipts = state.as_ref().map(|state| state.receipts.len());
+                    let progress = state.as_ref().map(|state| (state.upload, state.receipts.len()));
                     if let Some(state) = state
-                        && receipts != written
+                        && progress != written
                     {
-                        written = receipts;
+                        written = progress;
                         let (path, ended) = (path.clone(), Arc::clone(&ended));
                         // Writes on a blocking thread because the write calls fsync.
                         let _ = tokio::task::spawn_blocking(move || {
@@ -173,7 +173,8 @@ impl ResumeFile {
                         })
                         .await;
                     }
-                    clock.sleep(SAVE_PERIOD).await;
+                    // After a failover, the state of the new session is saved at once too.
+                    clock.timeout(SAVE_PERIOD, checkpoint.started()).await;
                 }
             }
         });

@@ -24,6 +24,8 @@ server::metrics! {
         written_bytes: ReadCounter = "dbfs_mount_written_bytes_total",
         /// Bytes of content that were sent to the servers.
         uploaded_bytes: ReadCounter = "dbfs_mount_uploaded_bytes_total",
+        /// Uploads that left a failed cluster, and started again in another one.
+        failovers: ReadCounter = "dbfs_mount_failovers_total",
         /// Patches that were stored.
         patches: ReadCounter = "dbfs_mount_patches_total",
         /// Patches that the supernodes could not hold, and that were uploaded as chunks instead.
@@ -99,6 +101,7 @@ pub(super) fn register(registry: &prometheus::Registry, filesystem: Filesystem) 
         metrics.read_bytes.set([], now.read_bytes as f64);
         metrics.written_bytes.set([], now.written_bytes as f64);
         metrics.uploaded_bytes.set([], now.uploaded_bytes as f64);
+        metrics.failovers.set([], now.failovers as f64);
         metrics.patches.set([], now.patches as f64);
         metrics.refused_patches.set([], now.refused_patches as f64);
         metrics.interim_stores.set([], now.interim_stores as f64);

@@ -61,8 +61,19 @@ pub(super) fn is_scattered(content: &Content) -> bool {
     }
     let touched_bytes = content.chunks_with(TYPICAL_CHUNK_BYTES, |_| true).len() as u64 * TYPICAL_CHUNK_BYTES;
     (content.base.has_patches || touched_bytes >= COSTLY_UPLOAD_BYTES)
-        && changed_data(content).map(|extent| extent.length).sum::<u64>() <= SERIES_BYTES_MAX
+        && fits_series(content)
         && first_patch(content).end < content.size
+}
+
+/// Whether the next step is an upload, although a series of patches could store the changes.
+pub(super) fn has_avoidable_upload(job: &Job, conditions: Conditions) -> bool {
+    next_step(job, conditions).patch.is_none()
+        && fits_series(&job.content)
+        && next_step(job, Conditions { avoids_uploads: true, ..conditions }).patch.is_some()
+}
+
+fn fits_series(content: &Content) -> bool {
+    changed_data(content).map(|extent| extent.length).sum::<u64>() <= SERIES_BYTES_MAX
 }
 
 fn changed_data(content: &Content) -> impl Iterator<Item = Extent> {

@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use super::Uploader;
 use super::job::{Job, NO_DIGEST, Published, discard};
 use super::merge::Comparison;
-use super::plan::{CONTENDED_UPLOAD_BYTES, Conditions, Step, is_blob, is_scattered, next_step};
+use super::plan::{CONTENDED_UPLOAD_BYTES, Conditions, Step, has_avoidable_upload, is_blob, is_scattered, next_step};
 use crate::data::base::Base;
 use crate::data::content::Progress;
 use crate::error::{Errno, Error, Result};
@@ -46,8 +46,9 @@ impl Publication<'_> {
             return self.store_or_copy().await;
         }
         let content = &self.job.content;
+        let prefers_patches = is_scattered(content) || Box::pin(self.lacks_base_for_upload()).await;
         self.conditions.avoids_uploads =
-            is_scattered(content) && !self.uploader.servers.keeps_versions(&self.job.target).await?;
+            prefers_patches && !self.uploader.servers.keeps_versions(&self.job.target).await?;
         // A late conflict would leave a part of the changes in the file. A refusal would end the draft, whose chunks a
         // merge can keep.
         let is_series = !content.has_only_appends() && next_step(&self.job, self.conditions).end < content.size;
@@ -93,6 +94,17 @@ impl Publication<'_> {
             }
         }
         self.store_or_copy().await
+    }
+
+    /// Whether an upload would wait for the failed cluster of the base, which patches do not need.
+    async fn lacks_base_for_upload(&self) -> bool {
+        if !has_avoidable_upload(&self.job, self.conditions) {
+            return false;
+        }
+        match self.uploader.kept_base(&self.job.content, &self.job.location).await {
+            Ok(Some(base)) => !base.is_reachable().await,
+            _ => false,
+        }
     }
 
     /// Returns `None` if the step must be planned again.

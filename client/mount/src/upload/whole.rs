@@ -102,6 +102,7 @@ impl Uploader {
         let abort = || async {
             match self.servers.client.uploads().abort(upload).await {
                 Err(error) if error.error_code() == ErrorCode::Published => Ok(true),
+                Err(error) if error.error_code() == ErrorCode::NotEnoughClusters => Err(self.servers.to_error(&error)),
                 Err(error) if error.kind().is_passing() && !error.is_upload_over() => {
                     Err(Error::from(&error).with_errno(PASSING))
                 }

@@ -28,7 +28,7 @@ use crate::busy_backoff::BusyBackoff;
 use crate::error::Error;
 use crate::progress::Progress;
 use crate::routing::Router;
-use crate::upload::{self, Condition, SendScope, Source, UploadOptions, change_files, new_key};
+use crate::upload::{self, Condition, FAILOVERS_MAX, SendScope, Source, UploadOptions, change_files, new_key};
 
 /// Without blobs, a batch of up to this size is a series of patches.
 const PATCHED_BYTES_MAX: u64 = 2 << 20;
@@ -99,6 +99,7 @@ impl<'a> Appender<'a> {
         let mut backoff = BusyBackoff::new();
         let mut misses = 0;
         let mut has_lost_race = false;
+        let mut failovers = 0;
         while rest.length() > 0 || self.done.version == VersionId::default() {
             if shutdown.is_triggered() {
                 return Err(Error::Interrupted);
@@ -110,12 +111,17 @@ impl<'a> Appender<'a> {
             let Err(error) = result else {
                 backoff.record_progress();
                 misses = 0;
+                failovers = 0;
                 continue;
             };
             let is_miss = error.kind() == Kind::NotFound || error.error_code() == ErrorCode::Exists;
             match error.error_code() {
                 _ if self.in_doubt > 0 => return Err(error),
                 ErrorCode::Version => has_lost_race = true,
+                ErrorCode::ClusterUnreachable if failovers < FAILOVERS_MAX => {
+                    failovers += 1;
+                    continue;
+                }
                 _ if is_miss && misses < MISSES_MAX => {
                     misses += 1;
                     self.file = None;
@@ -150,7 +156,9 @@ impl<'a> Appender<'a> {
             self.record_commit(file.entry.version().unwrap_or_default(), file.entry.size().get());
             return Ok(());
         }
-        if takes_blobs && is_large && (has_lost_race || self.is_contended || rest.length() <= BLOB_BYTES_MAX) {
+        let prefers_blob = has_lost_race || self.is_contended || rest.length() <= BLOB_BYTES_MAX;
+        // Unlike an upload, a blob needs nothing from the file's cluster.
+        if takes_blobs && is_large && (prefers_blob || !file.is_reachable(self.router).await?) {
             match self.append_blob(&file, rest, shutdown).await {
                 Err(error) if error.error_code() == ErrorCode::NotInline && self.in_doubt == 0 => {
                     self.avoids_blobs = true;

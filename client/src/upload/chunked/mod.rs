@@ -8,9 +8,9 @@
 
 pub(crate) mod progress;
 mod saved;
+mod target;
 mod writer;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,32 +22,45 @@ use futures::future::BoxFuture;
 use proto::error::{ErrorCode, RpcError};
 
 pub use saved::ChunkedOptions;
+pub use target::CurrentId;
 pub use writer::{ChunkBuffer, ChunkWriter, StoredChunk};
 
 use super::failed_upload::{self, FailedUpload};
-use super::plan_cache::PlanCache;
 use super::seal::{self, SealOutcome};
-use super::send::{ChunkSender, StoredChunks};
+use super::send::StoredChunks;
 use super::session::{OpenedUpload, UploadOutcome};
-use super::{UploadReceipt, new_key, plans, resend};
+use super::{UploadOptions, UploadReceipt, new_key, plans, resend};
 use crate::error::Error;
 use crate::routing::Router;
 use saved::Header;
+use target::Target;
 
 /// The supernodes' limit on the saved chunks of one upload.
 pub const RESUMABLE_CHUNKS_MAX: u32 = 16_384;
-const PLANS_AHEAD_MAX: usize = 4;
 const OUTCOME_WAIT: Duration = Duration::from_secs(5);
 
 /// An upload that receives its content in order. If it is neither finished nor aborted, it expires.
 pub struct ChunkedUpload {
-    session: Arc<OpenedUpload>,
-    header: Header,
+    router: Arc<Router>,
+    path: RemotePath,
+    options: ChunkedOptions,
+    target: Arc<Target>,
     offset: u64,
     chunks: StoredChunks,
 }
 
 impl ChunkedUpload {
+    fn new(header: Header, session: Arc<OpenedUpload>) -> Self {
+        Self {
+            router: Arc::clone(&session.router),
+            path: session.path.clone(),
+            options: header.options.clone(),
+            target: Arc::new(Target::new(header, session)),
+            offset: 0,
+            chunks: StoredChunks::default(),
+        }
+    }
+
     pub(crate) fn open<'a>(
         router: &'a Arc<Router>,
         path: &'a RemotePath,
@@ -62,7 +75,7 @@ impl ChunkedUpload {
                 Ok((session, _)) => session,
                 Err(error) => return Err(header.options.condition.explain_failure(router, path, error).await),
             };
-            let upload = Self { session, header, offset: 0, chunks: StoredChunks::default() };
+            let upload = Self::new(header, session);
             if let Err(error) = upload.begin().await {
                 failed_upload::abort(router, upload.id()).await.ok();
                 return Err(error);
@@ -86,8 +99,9 @@ impl ChunkedUpload {
                     "the upload belongs to other credentials",
                 ));
             }
-            let mut upload = Self { session, header, offset: 0, chunks: StoredChunks::default() };
-            if is_published(&upload.session, outcome).await? {
+            let mut upload = Self::new(header, Arc::clone(&session));
+            upload.pin();
+            if Box::pin(is_published(&session, outcome)).await? {
                 upload.offset = upload.size_max();
             } else {
                 upload.offset = upload.load_chunks(upload.index_at(saved.offset)).await?;
@@ -96,14 +110,25 @@ impl ChunkedUpload {
         })
     }
 
-    /// The id under which a resumable upload can be continued.
+    /// The id under which a resumable upload can be continued. That of another upload changes if its cluster fails
+    /// before a chunk is stored.
     pub fn id(&self) -> UploadId {
-        self.session.upload
+        self.target.session().upload
+    }
+
+    /// Returns a handle from which the id can be read while the upload is in use.
+    pub fn current_id(&self) -> CurrentId {
+        CurrentId(Arc::clone(&self.target))
+    }
+
+    /// Keeps the id from changing. If its cluster fails, the upload then fails too.
+    pub fn pin(&self) {
+        self.target.pin();
     }
 
     /// The path of the new file.
     pub fn path(&self) -> &RemotePath {
-        &self.session.path
+        &self.path
     }
 
     /// The number of bytes that have been added.
@@ -113,24 +138,23 @@ impl ChunkedUpload {
 
     /// The size given when the upload was opened, or else the largest possible size.
     pub fn size_max(&self) -> u64 {
-        self.header.options.size.unwrap_or(self.capacity())
+        self.options.size.unwrap_or(self.capacity())
     }
 
     /// See [`ChunkedOptions::resumable`].
     pub fn is_resumable(&self) -> bool {
-        self.header.options.resumable
+        self.options.resumable
     }
 
     /// See [`ChunkedOptions::label`].
     pub fn label(&self) -> &str {
-        &self.header.options.label
+        &self.options.label
     }
 
     /// Returns a writer for the next `length` bytes, or for an unknown number of bytes if `length` is `None`.
     pub fn writer(&self, length: Option<u64>) -> ChunkWriter {
         let (first, end) = (self.index_at(self.offset), length.map(|length| self.offset.saturating_add(length)));
-        let sending = self.start_sender(end.or(self.header.options.size), (0..first).collect());
-        ChunkWriter { sending, index: first, incomplete: self.chunks.stored.get(&first).cloned() }
+        ChunkWriter::new(&self.target, first, end.or(self.options.size), self.chunks.stored.get(&first).cloned())
     }
 
     /// Adds a chunk. Chunks must be added in the order in which the writer returned them.
@@ -140,13 +164,13 @@ impl ChunkedUpload {
     pub fn add(&mut self, StoredChunk(chunk): StoredChunk) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             let index = chunk.receipt.statement.index;
-            let end = u64::from(index) * self.session.chunk_bytes + chunk.end.length;
+            let end = u64::from(index) * self.target.session().chunk_bytes + chunk.end.length;
             if index != self.index_at(self.offset) || !(self.offset..=self.size_max()).contains(&end) {
                 return Err(Error::Invalid(format!("chunk {index} does not continue the upload")));
             }
-            if self.header.options.resumable && end < self.size_max() {
+            if self.options.resumable && end < self.size_max() {
                 let parts = vec![(index, saved::encode_chunk(&chunk))];
-                progress::save(&self.session.router, self.id(), self.offset, end, Bytes::new(), parts).await?;
+                progress::save(&self.router, self.id(), self.offset, end, Bytes::new(), parts).await?;
             }
             self.chunks.stored.insert(index, chunk);
             self.offset = end;
@@ -157,29 +181,27 @@ impl ChunkedUpload {
     /// Publishes the file.
     ///
     /// # Errors
-    /// The same as for [`crate::Client::upload`]. An error does not abort a resumable upload: call
-    /// [`crate::handles::Uploads::continue_chunked`] to learn its state.
+    /// The same as for [`crate::Client::upload`]. Only [`Error::is_cluster_unreachable`] means that a resumable upload
+    /// was aborted. After other errors, call [`crate::handles::Uploads::continue_chunked`] to learn its state.
     pub fn finish(mut self) -> BoxFuture<'static, Result<UploadReceipt, Error>> {
         Box::pin(async move {
             match self.publish().await {
-                Err(error) => {
-                    Err(self.header.options.condition.explain_failure(&self.session.router, self.path(), error).await)
-                }
+                Err(error) => Err(self.options.condition.explain_failure(&self.router, self.path(), error).await),
                 published => published,
             }
         })
     }
 
     async fn publish(&mut self) -> Result<UploadReceipt, Error> {
-        let ChunkedOptions { resumable, size, .. } = self.header.options;
+        let ChunkedOptions { resumable, size, .. } = self.options;
         if resumable {
             self.load_chunks(0).await?;
         }
         let content = self.chunks.content().filter(|content| content.size == size.unwrap_or(self.offset));
         let content = content
             .ok_or_else(|| refusal(Kind::Conflict, ErrorCode::UploadOffset, "the upload is incomplete or has ended"))?;
-        let sending = self.start_sender(Some(content.size), (0..content.chunks).collect());
-        let session = &self.session;
+        let session = &self.target.session();
+        let sending = writer::start_sender(session, content.chunks, Some(content.size));
         match resend::seal_until_done(&sending, &mut self.chunks, content, None).await {
             Ok(publication) => {
                 if resumable {
@@ -188,12 +210,12 @@ impl ChunkedUpload {
                 }
                 Ok(session.receipt(content, &self.chunks, publication))
             }
-            Err(error) if resumable => Err(error),
+            Err(error) if resumable && !error.is_cluster_unreachable() => Err(error),
             Err(error) => {
-                let (key, options) = (self.header.key, &self.header.upload_options());
-                FailedUpload { session, key, options, source: None, sealed: Some(content) }
-                    .abort_or_recover(error)
-                    .await
+                // With a key, a published version is compared with `content`.
+                let key = resumable.then_some(session.key);
+                let options = &UploadOptions { key, ..self.target.header().upload_options() };
+                FailedUpload { session, options, source: None, sealed: Some(content) }.abort_or_recover(error).await
             }
         }
     }
@@ -203,16 +225,23 @@ impl ChunkedUpload {
             let message = format!("this kind of upload is limited to {} bytes", self.capacity());
             return Err(refusal(Kind::Invalid, ErrorCode::TooLarge, &message));
         }
-        plans::register(&self.session).await?;
-        if self.header.options.resumable {
-            progress::save(&self.session.router, self.id(), 0, 0, self.header.encode(), Vec::new()).await?;
+        while let Err(error) = plans::register(&self.target.session()).await {
+            if !error.is_cluster_unreachable() {
+                return Err(error);
+            }
+            Box::pin(self.target.fail_over(error)).await?;
+        }
+        if self.options.resumable {
+            // The caller hands out the id.
+            self.pin();
+            progress::save(&self.router, self.id(), 0, 0, self.target.header().encode(), Vec::new()).await?;
         }
         Ok(())
     }
 
     /// Loads the saved chunks starting at index `first`, except those that are in memory. Returns the saved offset.
     async fn load_chunks(&mut self, first: u32) -> Result<u64, Error> {
-        let progress = progress::load(&self.session.router, self.id(), first).await?;
+        let progress = progress::load(&self.router, self.id(), first).await?;
         for (index, part) in progress.parts {
             self.chunks.stored.entry(index).or_insert(saved::decode_chunk(&part)?);
         }
@@ -220,16 +249,12 @@ impl ChunkedUpload {
     }
 
     fn capacity(&self) -> u64 {
-        let chunks = if self.header.options.resumable { RESUMABLE_CHUNKS_MAX } else { proto::CHUNKS_PER_VERSION_MAX };
-        u64::from(chunks) * self.session.chunk_bytes
+        let chunks = if self.options.resumable { RESUMABLE_CHUNKS_MAX } else { proto::CHUNKS_PER_VERSION_MAX };
+        u64::from(chunks) * self.target.session().chunk_bytes
     }
 
     fn index_at(&self, offset: u64) -> u32 {
-        (offset / self.session.chunk_bytes).min(proto::CHUNKS_PER_VERSION_MAX.into()) as u32
-    }
-
-    fn start_sender(&self, size: Option<u64>, stored: BTreeSet<u32>) -> ChunkSender {
-        ChunkSender::new(&self.session, PlanCache::new(self.session.chunk_bytes, size, PLANS_AHEAD_MAX, stored))
+        (offset / self.target.session().chunk_bytes).min(proto::CHUNKS_PER_VERSION_MAX.into()) as u32
     }
 }
 
@@ -248,6 +273,13 @@ async fn is_published(session: &Arc<OpenedUpload>, outcome: UploadOutcome) -> Re
                     None => {
                         return Err(refusal(Kind::Retry, ErrorCode::OutcomePending, "the upload is being published"));
                     }
+                }
+            }
+            Err(error) if error.is_cluster_unreachable() => {
+                match failed_upload::abort(&session.router, session.upload).await {
+                    Ok(()) => "its cluster has failed".to_owned(),
+                    Err(error) if error.error_code() == ErrorCode::Published => return Ok(true),
+                    Err(error) => return Err(error),
                 }
             }
             registered => return registered.map(|()| false),

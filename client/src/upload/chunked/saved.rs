@@ -56,7 +56,7 @@ impl ChunkedOptions {
 }
 
 /// The request that opens the upload. Repeating the request finds the same upload. Stored as JSON.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Header {
     pub(super) key: UploadKey,
     pub(super) path: String,

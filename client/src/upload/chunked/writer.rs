@@ -1,25 +1,46 @@
 //! Collects and stores the chunks of a [`super::ChunkedUpload`].
 
-use futures::future::BoxFuture;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use futures::future::BoxFuture;
+use tokio::sync::Mutex;
+
+use super::target::Target;
 use crate::download::CopyReader;
 use crate::error::Error;
 use crate::progress::Progress;
 use crate::upload::frames::Frames;
+use crate::upload::plan_cache::PlanCache;
 use crate::upload::read_back;
 use crate::upload::send::{AckedChunk, ChunkSender};
+use crate::upload::session::OpenedUpload;
+use crate::upload::source::queue::ChunkJob;
+
+const PLANS_AHEAD_MAX: usize = 4;
+
+/// The state that a writer shares with its buffers.
+struct Shared {
+    target: Arc<Target>,
+    /// The offset at which the writer's bytes end, if it is known.
+    end: Option<u64>,
+    /// Guards the sender of the target's current session. It stays locked during a failover.
+    sending: Mutex<ChunkSender>,
+}
 
 /// Provides the buffers for consecutive chunks. The upload does not expire while its writer exists.
 pub struct ChunkWriter {
-    pub(super) sending: ChunkSender,
-    pub(super) index: u32,
+    shared: Arc<Shared>,
+    chunk_bytes: u64,
+    index: u32,
     /// The part of the chunk at `index` that is already stored.
-    pub(super) incomplete: Option<AckedChunk>,
+    incomplete: Option<AckedChunk>,
 }
 
 /// A chunk that is being filled. Only a writer's last chunk may be stored before it is full.
 pub struct ChunkBuffer {
-    sending: ChunkSender,
+    shared: Arc<Shared>,
+    chunk_bytes: u64,
     index: u32,
     length: usize,
     frames: Frames,
@@ -28,10 +49,42 @@ pub struct ChunkBuffer {
 /// The proof that a chunk is stored durably.
 pub struct StoredChunk(pub(super) AckedChunk);
 
+/// Starts a sender for the chunks from index `first` up to the offset `end`.
+pub(super) fn start_sender(session: &Arc<OpenedUpload>, first: u32, end: Option<u64>) -> ChunkSender {
+    ChunkSender::new(session, PlanCache::new(session.chunk_bytes, end, PLANS_AHEAD_MAX, BTreeSet::from_iter(0..first)))
+}
+
+impl Shared {
+    /// Stores the chunk. The first stored chunk pins the target, because its buffer is released.
+    async fn store(&self, job: &ChunkJob) -> Result<AckedChunk, Error> {
+        loop {
+            let sending = self.sending.lock().await.clone();
+            let outcome = sending.send(job).await;
+            let mut current = self.sending.lock().await;
+            match outcome {
+                _ if !Arc::ptr_eq(&current.session, &sending.session) => {}
+                Err(error) if error.is_cluster_unreachable() => {
+                    let session = Box::pin(self.target.fail_over(error)).await;
+                    // A failed attempt ends the upload, so no other chunk may open a further session.
+                    *current = start_sender(&session.inspect_err(|_| self.target.pin())?, 0, self.end);
+                }
+                outcome => return outcome.inspect(|_| self.target.pin()),
+            }
+        }
+    }
+}
+
 impl ChunkWriter {
+    pub(super) fn new(target: &Arc<Target>, index: u32, end: Option<u64>, incomplete: Option<AckedChunk>) -> Self {
+        let session = target.session();
+        let sending = Mutex::new(start_sender(&session, index, end));
+        let shared = Arc::new(Shared { target: Arc::clone(target), end, sending });
+        Self { shared, chunk_bytes: session.chunk_bytes, index, incomplete }
+    }
+
     /// The capacity of each buffer.
     pub fn chunk_bytes(&self) -> u64 {
-        self.sending.session.chunk_bytes
+        self.chunk_bytes
     }
 
     /// Returns the buffer for the next chunk.
@@ -40,9 +93,10 @@ impl ChunkWriter {
     /// The upload resumes in the middle of a chunk, and no copy of that chunk's stored part is readable.
     pub fn next_chunk(&mut self) -> BoxFuture<'_, Result<ChunkBuffer, Error>> {
         Box::pin(async move {
-            let session = &self.sending.session;
+            let session = &self.shared.target.session();
             let mut chunk = ChunkBuffer {
-                sending: self.sending.clone(),
+                shared: Arc::clone(&self.shared),
+                chunk_bytes: self.chunk_bytes,
                 index: self.index,
                 length: 0,
                 frames: Frames::new(&session.router.buffers),
@@ -62,7 +116,7 @@ impl ChunkWriter {
 impl ChunkBuffer {
     /// The number of bytes that still fit.
     pub fn room(&self) -> u64 {
-        self.sending.session.chunk_bytes.saturating_sub(self.length as u64)
+        self.chunk_bytes.saturating_sub(self.length as u64)
     }
 
     /// Appends `bytes`, which must fit.
@@ -74,9 +128,14 @@ impl ChunkBuffer {
     /// Sends the chunk to its nodes. Several chunks can be stored in parallel.
     ///
     /// # Errors
-    /// The chunk is empty, or no nodes accept it.
+    /// The chunk is empty, or no nodes accept it. After [`Error::is_cluster_unreachable`], the upload is aborted.
     pub fn store(self) -> BoxFuture<'static, Result<StoredChunk, Error>> {
-        let Self { sending, index, length, frames } = self;
-        Box::pin(async move { sending.send_frames(index, length as u64, || frames).await.map(StoredChunk) })
+        let Self { shared, index, length, frames, .. } = self;
+        Box::pin(async move {
+            let sending = shared.sending.lock().await.clone();
+            let job = sending.prepare_frames(index, length as u64, || frames).await?;
+            drop(sending);
+            shared.store(&job).await.map(StoredChunk)
+        })
     }
 }

@@ -186,15 +186,16 @@ impl Draft {
             Err(error) if error.is_upload_over() || error.error_code() == ErrorCode::OverReservation => {
                 self.abort_or_recover(error, Some(content)).await
             }
+            Err(error) if error.is_cluster_unreachable() => self.abort_or_recover(error, Some(content)).await,
             Err(error) => Err(error),
         }
     }
 
     async fn abort_or_recover(&self, cause: Error, sealed: Option<Content>) -> Result<DraftOutcome, Error> {
-        let (session, key) = (&*self.0.session, self.0.key);
+        let session = &*self.0.session;
         // With a key, a published version is compared with `sealed`. An earlier call may have sealed other content.
-        let options = &UploadOptions { key: Some(key), ..UploadOptions::default() };
-        let ending = FailedUpload { session, key, options, source: None, sealed };
+        let options = &UploadOptions { key: Some(session.key), ..UploadOptions::default() };
+        let ending = FailedUpload { session, options, source: None, sealed };
         Box::pin(ending.abort_or_recover(cause)).await.map(DraftOutcome::Published)
     }
 

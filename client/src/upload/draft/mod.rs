@@ -1,8 +1,8 @@
 //! An open upload whose chunks are stored in any order and any number of times. [`finish`] chooses the chunks that
 //! form the version, and may keep the others from a base version without reading them.
 //!
-//! Invariant: while a draft or one of its chunks exists, the upload is aborted only if it can never be published. The
-//! caller may have no other copy of the chunks.
+//! Invariant: while a draft or one of its chunks exists, the upload is aborted only if it can never be published, or
+//! if its cluster fails before it is [held](Draft::hold). After that, the caller may have no other copy of the chunks.
 
 mod finish;
 
@@ -26,7 +26,7 @@ use super::frames::Frames;
 use super::plan_cache::PlanCache;
 use super::send::{AckedChunk, ChunkSender};
 use super::session::{self, OpenOutcome, OpenedUpload, UploadHints, UploadOutcome};
-use super::{UploadKey, UploadOptions, UploadReceipt, failed_upload, new_key, plans, read_back};
+use super::{UploadOptions, UploadReceipt, failed_upload, new_key, plans, read_back};
 use crate::download::{BaseVersion, Extent, Reader};
 use crate::error::Error;
 use crate::routing::Router;
@@ -63,7 +63,6 @@ pub struct DraftChunk {
 
 struct Upload {
     session: Arc<OpenedUpload>,
-    key: UploadKey,
     /// The last handle may be dropped outside the runtime.
     runtime: Handle,
     state: Mutex<State>,
@@ -118,18 +117,18 @@ impl Draft {
             let key = new_key(router).await?;
             let options = UploadOptions { metadata, purpose, ..UploadOptions::default() };
             match session::open(router, key, path, hints, &options).await? {
-                OpenOutcome::InCluster(session, UploadOutcome::Open) => Ok(Self::new(session, key, size, base)),
+                OpenOutcome::InCluster(session, UploadOutcome::Open) => Ok(Self::new(session, size, base)),
                 _ => Err(Error::protocol("an upload that has ended under a new key")),
             }
         })
     }
 
-    fn new(session: Arc<OpenedUpload>, key: UploadKey, size: Option<u64>, base: Option<Arc<BaseVersion>>) -> Self {
+    fn new(session: Arc<OpenedUpload>, size: Option<u64>, base: Option<Arc<BaseVersion>>) -> Self {
         let kept = base.as_ref().filter(|base| session.can_keep_chunks_of(base)).map_or(0, |base| base.digests.len());
         let count = size.map_or(u64::MAX, |size| size.div_ceil(session.chunk_bytes)).min(CHUNKS_PER_VERSION_MAX.into());
         let plans = PlanCache::for_any_order(session.chunk_bytes, PLANS_AHEAD_MAX, kept as u32..count as u32);
         let state = State { phase: Phase::Open(ChunkSender::new(&session, plans)), may_be_sealed: false, base };
-        Self(Arc::new(Upload { session, key, runtime: Handle::current(), state: Mutex::new(state) }))
+        Self(Arc::new(Upload { session, runtime: Handle::current(), state: Mutex::new(state) }))
     }
 
     /// The id of the upload, which is also that of its version.
@@ -156,7 +155,8 @@ impl Draft {
     /// Stores the concatenation of `parts` as a candidate for chunk `index`. Earlier candidates stay valid.
     ///
     /// # Errors
-    /// The chunk is empty or too long, no nodes accept it, or the draft [is over](Draft::is_over).
+    /// The chunk is empty or too long, no nodes accept it, or the draft [is over](Draft::is_over). After
+    /// [`Error::is_cluster_unreachable`] it is over, and a new draft goes to another cluster.
     pub fn store(&self, index: u32, parts: Vec<Bytes>) -> BoxFuture<'static, Result<DraftChunk, Error>> {
         let draft = self.clone();
         Box::pin(async move {
@@ -173,25 +173,39 @@ impl Draft {
             let (_transfer, buffers) = (router.begin_transfer(), router.buffers.clone());
             let length = parts.iter().map(Bytes::len).sum::<usize>() as u64;
             let sent = sender.send_frames(index, length, move || Frames::of_parts(&buffers, parts)).await;
-            let stored = Arc::new(sent.inspect_err(|error| draft.record_failure(error))?);
+            let stored = Arc::new(draft.end_if_over(sent).await?);
             Ok(DraftChunk { draft, stored })
         })
     }
 
     /// Makes the stored chunks outlast a pause of this process of up to the supernodes' `session_idle_max`, instead of
-    /// the cluster's `upload_silence_max`. Call this before dropping the only other copy of their data.
+    /// the cluster's `upload_silence_max`. Call this before dropping the only other copy of their data. A held draft
+    /// waits for a failed cluster until that returns or is retired.
     ///
     /// # Errors
     /// The cluster does not answer, or the draft [is over](Draft::is_over).
     pub fn hold(&self) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(async move { plans::hold(&self.0.session).await.inspect_err(|error| self.record_failure(error)) })
+        Box::pin(async move { self.end_if_over(plans::hold(&self.0.session).await).await })
     }
 
-    fn record_failure(&self, error: &Error) {
-        let mut state = self.0.state.lock();
-        if error.is_upload_over() && matches!(state.phase, Phase::Open(_)) {
-            state.phase = Phase::Ended(to_reason(error));
+    /// Ends the draft if `outcome` shows that it takes no more chunks. If its cluster is given up, aborts it first.
+    async fn end_if_over<T>(&self, outcome: Result<T, Error>) -> Result<T, Error> {
+        let error = match outcome {
+            Err(error) if error.is_upload_over() || error.is_cluster_unreachable() => error,
+            outcome => return outcome,
+        };
+        if error.is_cluster_unreachable()
+            && let Err(unanswered) = Box::pin(failed_upload::abort(&self.0.session.router, self.id())).await
+            && unanswered.kind().is_passing()
+            && !matches!(unanswered, Error::Refused { .. })
+        {
+            return Err(unanswered);
         }
+        let mut state = self.0.state.lock();
+        if matches!(state.phase, Phase::Open(_)) {
+            state.phase = Phase::Ended(to_reason(&error));
+        }
+        Err(error)
     }
 }
 

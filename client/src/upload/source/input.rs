@@ -7,7 +7,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use common::units::ByteCount;
 use tokio::io::AsyncRead;
+use tokio::sync::Mutex;
 
+use super::frame_reader::FrameReader;
 use super::queue::{self, ChunkQueue};
 use super::repeatable::{OpenedFile, SeekableSource};
 use super::stamp::SourceStamp;
@@ -45,7 +47,7 @@ impl Source {
     }
 
     /// A stream that can be read only once, in order, until it ends. Chunks stay in memory until they are acknowledged
-    /// ([`crate::Limits::stream_chunks_held_max`]).
+    /// ([`crate::Limits::stream_chunks_held_max`]). Only within that many chunks can the upload change its cluster.
     pub fn stream(input: impl AsyncRead + Send + 'static) -> Self {
         Self(Origin::Stream(Box::pin(input)))
     }
@@ -71,10 +73,12 @@ impl std::fmt::Debug for Source {
     }
 }
 
-/// An opened source.
+/// An opened source. Clones of a stream share its position.
+#[derive(Clone)]
 pub(crate) enum Input {
     Repeatable(Arc<SeekableSource>),
-    Stream(Pin<Box<dyn AsyncRead + Send>>),
+    /// The task that splits the stream into chunks holds the lock.
+    Stream(Arc<Mutex<FrameReader>>),
 }
 
 impl Input {
@@ -82,12 +86,24 @@ impl Input {
         let repeatable = match source.0 {
             Origin::File(path) => match run_blocking(move || SeekableSource::open(&path)).await? {
                 OpenedFile::Seekable(file) => file,
-                OpenedFile::InOrder(file) => return Ok(Input::Stream(Box::pin(tokio::fs::File::from_std(file)))),
+                OpenedFile::InOrder(file) => return Ok(Self::of_stream(tokio::fs::File::from_std(file))),
             },
-            Origin::Stream(input) => return Ok(Input::Stream(input)),
+            Origin::Stream(input) => return Ok(Self::of_stream(input)),
             Origin::Repeatable(source) => source,
         };
         Ok(Input::Repeatable(Arc::new(repeatable)))
+    }
+
+    fn of_stream(input: impl AsyncRead + Send + 'static) -> Self {
+        Input::Stream(Arc::new(Mutex::new(FrameReader::new(input))))
+    }
+
+    /// Prepares the input for another upload, once its [`ChunkQueue`] is dropped. Returns false if that is impossible.
+    pub(crate) async fn rewind(&self) -> bool {
+        match self {
+            Input::Repeatable(_) => true,
+            Input::Stream(input) => input.lock().await.rewind(),
+        }
     }
 
     /// The content's size and whether it can be resent, for the request that opens the upload.

@@ -2,49 +2,51 @@
 //!
 //! Invariant: at most `chunks_held_max` chunks are in memory. At that limit, reading pauses until a chunk is
 //! acknowledged (P10). A chunk is queued for upload as soon as its first frame is read, and is sent while its remaining
-//! frames are still being read.
+//! frames are still being read. An upload that may fail over keeps its first chunks until it needs their room.
 
-use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use common::digest::ChunkHasher;
 use proto::CHUNKS_PER_VERSION_MAX;
-use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{Mutex, Semaphore, mpsc, watch};
 
 use super::chunk::{BufferedChunk, BufferedFrames, ChunkEnd, ChunkSource, ErrorSlot};
+use super::frame_reader::FrameReader;
 use super::queue::{ChunkJob, ChunkQueue};
-use crate::buffer::{BufferPool, FRAME_BYTES};
+use crate::buffer::BufferPool;
 use crate::error::Error;
 use crate::task::run_blocking;
 use crate::upload::session::OpenedUpload;
 
 /// The chunks of `input`.
-pub(crate) fn split(
-    input: Pin<Box<dyn AsyncRead + Send>>,
-    session: &OpenedUpload,
-    chunks_held_max: usize,
-) -> ChunkQueue {
+pub(crate) fn split(input: Arc<Mutex<FrameReader>>, session: &OpenedUpload, chunks_held_max: usize) -> ChunkQueue {
     let (chunk_bytes, buffers) = (session.chunk_bytes, session.buffers.clone());
-    ChunkQueue::from_producer(move |announce| produce_chunks(input, chunk_bytes, chunks_held_max, buffers, announce))
+    let may_fail_over = session.may_fail_over();
+    ChunkQueue::from_producer(move |announce| async move {
+        let mut input = input.lock_owned().await;
+        if !may_fail_over {
+            input.forget_frames();
+        }
+        produce_chunks(&mut input, chunk_bytes, chunks_held_max.max(1), buffers, announce).await;
+    })
 }
 
 /// Reads `input` to its end and sends its chunks to `announce`. An error in the middle of a chunk is stored in that
 /// chunk. Any other error is sent to `announce`.
 async fn produce_chunks(
-    mut input: Pin<Box<dyn AsyncRead + Send>>,
+    input: &mut FrameReader,
     chunk_bytes: u64,
     chunks_held_max: usize,
     buffers: BufferPool,
     announce: mpsc::Sender<Result<ChunkJob, Error>>,
 ) {
-    let permits = Arc::new(Semaphore::new(chunks_held_max.max(1)));
-    for index in 0.. {
+    let permits = Arc::new(Semaphore::new(chunks_held_max));
+    for index in 0_u32.. {
         let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {
             return;
         };
-        let first = match read_frame(&mut input, &buffers, chunk_bytes).await {
+        let first = match input.read(&buffers, chunk_bytes).await {
             Ok(Some(frame)) if index < CHUNKS_PER_VERSION_MAX => frame,
             Ok(None) => return,
             other => {
@@ -58,6 +60,9 @@ async fn produce_chunks(
                 return;
             }
         };
+        if index as usize >= chunks_held_max {
+            input.forget_frames();
+        }
         let (sender, state) = watch::channel(BufferedFrames::default());
         let failure = ErrorSlot::default();
         let chunk = BufferedChunk::new(state, Arc::clone(&failure), permit);
@@ -66,7 +71,7 @@ async fn produce_chunks(
             return;
         }
         let offset = u64::from(index) * chunk_bytes;
-        match read_rest(&mut input, &buffers, first, offset, chunk_bytes, &sender).await {
+        match read_rest(input, &buffers, first, offset, chunk_bytes, &sender).await {
             Ok(true) => {}
             Ok(false) => return,
             Err(error) => {
@@ -80,13 +85,13 @@ async fn produce_chunks(
 
 /// Reads a chunk of `length` bytes at `offset` in the file. Returns `false` if the input ends too early.
 pub(crate) async fn buffer_chunk(
-    input: &mut Pin<Box<dyn AsyncRead + Send>>,
+    input: &mut FrameReader,
     buffers: &BufferPool,
     offset: u64,
     length: u64,
     held: &watch::Sender<BufferedFrames>,
 ) -> Result<bool, Error> {
-    match read_frame(input, buffers, length).await? {
+    match input.read(buffers, length).await? {
         Some(first) => read_rest(input, buffers, first, offset, length, held).await,
         None => Ok(false),
     }
@@ -94,7 +99,7 @@ pub(crate) async fn buffer_chunk(
 
 /// Reads the rest of a chunk after its frame `first`. Returns `false` if the input has ended.
 async fn read_rest(
-    input: &mut Pin<Box<dyn AsyncRead + Send>>,
+    input: &mut FrameReader,
     buffers: &BufferPool,
     first: Bytes,
     offset: u64,
@@ -112,29 +117,9 @@ async fn read_rest(
             Ok(hasher)
         });
         // Reads the next frame while a separate thread hashes this one.
-        (hasher, next) = tokio::try_join!(hashing, read_frame(input, buffers, chunk_bytes.saturating_sub(length)))?;
+        (hasher, next) = tokio::try_join!(hashing, input.read(buffers, chunk_bytes.saturating_sub(length)))?;
     }
     let end = ChunkEnd::of(offset, length, &hasher);
     held.send_modify(|held| held.end = Some(end));
     Ok(length == chunk_bytes)
-}
-
-/// Reads the next frame of at most `left` bytes. Only the last frame may be shorter than a full frame. Returns `None`
-/// at the end of the input, or if `left` is 0.
-async fn read_frame(
-    input: &mut Pin<Box<dyn AsyncRead + Send>>,
-    buffers: &BufferPool,
-    left: u64,
-) -> Result<Option<Bytes>, Error> {
-    let wanted = usize::try_from(left).unwrap_or(FRAME_BYTES).min(FRAME_BYTES);
-    let mut buffer = buffers.lease();
-    let mut filled = 0;
-    while filled < wanted {
-        let space = buffer.as_mut_slice().get_mut(filled..wanted).unwrap_or_default();
-        match input.read(space).await.map_err(|error| Error::local("read", "the input", error))? {
-            0 => break,
-            count => filled += count,
-        }
-    }
-    Ok((filled > 0).then(|| buffer.freeze(filled)))
 }

@@ -100,6 +100,7 @@ fn session(state: &mut State, id: u64) -> Result<UploadSession, RpcError> {
         chunk_bytes: state.chunk_bytes,
         cluster_policy: state.cluster_policy,
         status: Some(state.status_of(id)?),
+        failover: None,
     })
 }
 

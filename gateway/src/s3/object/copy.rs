@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
+use client::upload::FAILOVERS_MAX;
 use futures::{StreamExt, TryStreamExt};
 use proto::metadata::{CONTENT_TYPE, for_copy};
 use proto::objects::PARTS_MAX;
@@ -36,16 +37,26 @@ pub(in crate::s3) struct CopySource {
 }
 
 impl CopySource {
-    /// Runs `copy` on the source. Starts again if that fails because another version has replaced the source.
+    /// Runs `copy` on the source. Starts again if that fails because another version has replaced the source, or
+    /// because the cluster of the copy has failed.
     pub(in crate::s3) async fn with_current<Fut: Future<Output = Result<Response>>>(
         call: &Call,
         copy: impl Fn(Self) -> Fut,
     ) -> Result<Response> {
         let mut source = Self::find(call, None).await?;
+        let mut failovers = 0;
         for restart in 1..=RESTARTS_MAX {
             let version = source.found.entry.version;
             let error = match copy(source).await {
                 Err(error) if matches!(error.code, Code::NoSuchKey | Code::NoSuchVersion) => error,
+                Err(error) if error.is_cluster_unreachable => {
+                    if failovers == FAILOVERS_MAX || call.early_headers.names_version() {
+                        return Err(error);
+                    }
+                    failovers += 1;
+                    source = Self::find(call, None).await?;
+                    continue;
+                }
                 outcome => return outcome,
             };
             source = Self::find(call, (restart >= RESOLVING_RESTART_MIN).then_some(0)).await?;

@@ -204,8 +204,11 @@ pub(in crate::s3) async fn store(
     let mut options = upload::options(caller, body.length, condition, metadata)?;
     options.purpose = Some(purpose);
     let mut upload = caller.uploads().open_chunked(&path, options).await.map_err(upload_error)?;
-    let guard = AbortGuard::new(caller, upload.id());
+    let guard = AbortGuard::new(caller, &upload);
     call.early_headers.set_version(upload.id().version());
+    if call.early_headers.names_version() {
+        upload.pin();
+    }
     let ((), digests) = verdict.finish(upload::append(caller, &mut upload, body).await)?;
     let action = Action::SetDigests(SetDigests { upload_id: upload.id().get(), digests: Some(digests.clone()) });
     caller.objects().change(Change { action: Some(action), ..Change::default() }).await?;

@@ -100,6 +100,13 @@ impl<'a> CallSpec<'a> {
     pub fn within(self, timeout: Duration) -> Self {
         Self { server_wait: timeout.saturating_sub(FIRST_TRY_MAX), ..self }
     }
+
+    fn record_answer(self, address: &str) {
+        self.group.record_answer(address, self.of_leader);
+        if self.of_group {
+            self.group.record_group_answer();
+        }
+    }
 }
 
 /// How long a caller waits for a group.
@@ -254,11 +261,12 @@ impl GroupClient {
             let time_limit = retries.time_limit(patience().call_timeout, left) + ask.server_wait;
             let error = match self.try_once(ask, &mut address, &mut retries, time_limit, send).await {
                 Ok(value) => {
-                    ask.group.record_answer(&address, ask.of_leader);
-                    if ask.of_group {
-                        ask.group.record_group_answer();
-                    }
+                    ask.record_answer(&address);
                     return Ok(value);
+                }
+                // A cluster has been missing for seconds. Asking other members would only hide that reason.
+                Err(Failure::Error(error)) if error.code == ErrorCode::NotEnoughClusters => {
+                    return Err(CallError::Answered(Box::new(error)));
                 }
                 Err(Failure::Error(error)) => {
                     is_slow =

@@ -3,6 +3,7 @@
 pub(crate) mod abort_upload;
 pub(crate) mod batch_open_upload;
 pub(crate) mod begin_moves;
+mod failover;
 pub(crate) mod get_upload;
 mod mount_targets;
 pub(crate) mod open_upload;

@@ -26,6 +26,7 @@ use proto::rights::Rights;
 use proto::ticket::{self, Purpose};
 use rusqlite::Connection;
 
+use super::failover::add_advice;
 use super::placement::{Placement, parse_criteria};
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
@@ -65,6 +66,10 @@ pub(crate) async fn open(
     let (epoch, user) = (context.require_leader()?, session.user_id());
     let path = convert::parse_path(&request.path)?;
     let key = parse_idempotency_key(session, &request)?;
+    if request.only_existing {
+        require_session(context, epoch, user, key).await?;
+    }
+    let unreachable = request.avoided_cluster_ids.clone();
     let (repeatable, chunk_bytes) = (request.repeatable, chunk_bytes(context, request.chunk_bytes_max)?);
     let is_sparse = request.is_sparse;
     let criteria = parse_criteria(&request)?;
@@ -83,14 +88,28 @@ pub(crate) async fn open(
             session.check(context).await?;
             context.sessions.bind(epoch, known.id(), session.to_log_caller());
         }
-        return reply(context, epoch, session, known.reply(), chunk_bytes).await;
+        let found = reply(context, epoch, session, known.reply(), chunk_bytes).await?;
+        let choice = async { Box::pin(choose_cluster(context, epoch, session, &command, &placement)).await.ok()? };
+        return add_advice(context, epoch, &unreachable, choice, found).await;
     }
     session.check(context).await?;
-    if let Some(chosen) = choose_cluster(context, epoch, session, &command, &placement).await? {
+    let chosen = choose_cluster(context, epoch, session, &command, &placement).await?;
+    if let Some(chosen) = chosen {
         command.cluster_id = chosen.bytes().to_vec().into();
     }
     let opened = propose(call, session, command, Command::OpenUpload).await?;
-    reply(context, epoch, session, opened, chunk_bytes).await
+    let opened = reply(context, epoch, session, opened, chunk_bytes).await?;
+    add_advice(context, epoch, &unreachable, std::future::ready(chosen), opened).await
+}
+
+/// Fails unless `key` has a session, in memory or in the tables.
+async fn require_session(context: &Context, epoch: Epoch, user: UserId, key: IdempotencyKey) -> Result<(), RpcError> {
+    if context.sessions.by_key(epoch, user, key).is_some()
+        || context.read(move |tables| Ok(session::by_key(tables, user, key)?.is_some())).await?
+    {
+        return Ok(());
+    }
+    Err(RpcError::new(Kind::NotFound, ErrorCode::UploadNotFound, "no upload has this key"))
 }
 
 /// Commits the `command` for `upload`. If the disk has filled or the login has ended since an earlier attempt was
@@ -357,6 +376,7 @@ async fn reply(
         status: Some(status),
         cluster_policy: (opened.clusters > 1)
             .then_some(wire::ClusterPolicy { clusters: opened.clusters, sync: opened.sync }),
+        failover: None,
     })
 }
 
