@@ -1,6 +1,7 @@
 //! Copies across clusters, with real processes.
 mod crashes;
 mod disasters;
+mod failover;
 mod pulls;
 mod upkeep;
 mod verification;

@@ -1,0 +1,95 @@
+//! A cluster falls silent, and every interface keeps writing.
+
+use client::Client;
+use client::upload::{Source, UploadOptions};
+use common::path::RemotePath;
+use common::units::ByteCount;
+use dbfs_tests::{Installation, Shape, signal, write_generated};
+use futures::future::join_all;
+use mount::Errno;
+
+use crate::clients::connect;
+use crate::interfaces::s3::S3;
+use crate::mount::Mode;
+use crate::mount::driver::{Driver, REPLACE, block_on};
+use crate::settings::{SMALL_CHUNKS, SMALL_SEGMENTS};
+
+/// Each writer begins this many uploads, so that the supernodes give some of them to the silent cluster.
+const FILES: u64 = 8;
+const LENGTH: usize = 1_200_000;
+/// The gateway streams a body of this length.
+const STREAMED_LENGTH: usize = 9 << 20;
+
+fn s3_client(installation: &Installation, bucket: &str) -> S3 {
+    let key = installation.run(["--json", "key", "create", "--path", &format!("/{bucket}")]).ok().json();
+    S3::new(&installation.s3_url(0), bucket, &key)
+}
+
+/// Uploads under a key of the caller, and then repeats the upload with that key (P4).
+async fn upload_twice(client: &Client, number: u64) {
+    let path: RemotePath = format!("/admin/keyed-{number}").parse().unwrap();
+    let key = Some(client.upload_key().await.unwrap());
+    let upload = || {
+        let source = Source::generated(ByteCount::new(LENGTH as u64), number);
+        client.upload(source, &path, UploadOptions { key, ..UploadOptions::default() })
+    };
+    let first = upload().await.unwrap();
+    let second = upload().await.unwrap();
+    assert_eq!((second.version, second.already_published), (first.version, true));
+}
+
+async fn upload_stream(client: &Client, number: u64) {
+    let path: RemotePath = format!("/admin/stream-{number}").parse().unwrap();
+    let content = vec![number as u8; LENGTH];
+    let digest = blake3::hash(&content);
+    let source = Source::stream(std::io::Cursor::new(content));
+    let receipt = client.upload(source, &path, UploadOptions::default()).await.unwrap();
+    assert_eq!(receipt.digest.bytes(), digest.as_bytes());
+}
+
+#[test]
+fn writes_leave_a_silent_cluster_and_synchronous_ones_are_refused() {
+    let shape = Shape { supernodes: 1, clusters: 2, nodes: 1 };
+    let installation = Installation::start_with_gateways(shape, 1, &[SMALL_CHUNKS, SMALL_SEGMENTS].concat());
+    installation.wait_for_status("both clusters", |it| (0..2).all(|at| it["clusters"][at]["accepts_files"] == true));
+    installation.run("bucket create vault --clusters 2 --cluster-ack sync".split(' ')).ok();
+    let tree = installation.scratch().join("tree");
+    std::fs::create_dir(&tree).unwrap();
+    for number in 0..FILES {
+        write_generated(&tree.join(number.to_string()), LENGTH as u64, number);
+    }
+    let s3 = &s3_client(&installation, "admin");
+    let library = block_on(connect(&installation));
+    let mounts_client = block_on(connect(&installation));
+    let attach = |path: &str| Driver::attach(&mounts_client, path.parse().unwrap(), Mode::Shared, |_| {}).unwrap();
+    let mount = attach("/admin");
+    let mut synchronous = attach("/vault");
+    let refused = synchronous.create("refused", REPLACE).unwrap();
+    refused.fsync().unwrap();
+    let caller = installation.caller();
+
+    signal(installation.find("beta-1").pid.unwrap(), "STOP");
+    std::thread::scope(|scope| {
+        scope.spawn(|| caller.run(["upload", "-r", tree.to_str().unwrap(), "/admin/tree"]).ok());
+        for number in 0..FILES {
+            let length = if number < FILES / 2 { LENGTH } else { STREAMED_LENGTH };
+            scope.spawn(move || s3.send("PUT", &format!("s3-{number}"), &[], &vec![7; length]).expect(200));
+        }
+        scope.spawn(|| block_on(join_all((0..FILES).map(|number| upload_twice(&library, number)))));
+        scope.spawn(|| block_on(join_all((0..FILES).map(|number| upload_stream(&library, number)))));
+        (0..FILES).for_each(|number| mount.write(&format!("mount-{number}"), &vec![7; LENGTH]).unwrap());
+    });
+    mount.unmount();
+    assert!(library.connection().failovers() > 0);
+    for number in 0..FILES {
+        assert!(s3.get(&format!("mount-{number}")).body == vec![7; LENGTH]);
+        assert_eq!(s3.get(&format!("s3-{number}")).body.first(), Some(&7));
+    }
+
+    installation.run(["upload", tree.join("0").to_str().unwrap(), "/vault/cli"]).fails(5, "E_NOT_ENOUGH_CLUSTERS");
+    let reply = s3_client(&installation, "vault").send("PUT", "s3", &[], &vec![7; LENGTH]).expect(503);
+    assert!(reply.text().contains("requires 2 clusters"), "{}", reply.text());
+    refused.write_at(0, &vec![7; LENGTH]).unwrap();
+    assert_eq!(refused.close(), Err(Errno::HOSTDOWN));
+    assert_eq!(synchronous.close().unsaved_files, 1);
+}
