@@ -22,12 +22,48 @@ spec:
             summary: "Prometheus cannot scrape {{ $labels.instance }}"
             runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsprocessdown"
         - alert: DbfsNoLeader
-          expr: cluster:dbfs_raft_leads:max == 0
+          expr: cluster:dbfs_raft_leads:max == 0 unless cluster:dbfs_cluster_redundant:max == 1
           for: 30s
           labels: {severity: critical}
           annotations:
             summary: "{{ $labels.cluster }} has no leader and cannot accept writes"
             runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsnoleader"
+        - alert: DbfsClusterDown
+          expr: |
+            cluster:dbfs_cluster_redundant:max == 1
+            and (cluster:dbfs_raft_leads:max == 0 or cluster:dbfs_cluster_silent:max == 1)
+          for: 30s
+          labels: {severity: warning}
+          annotations:
+            summary: "{{ $labels.cluster }} is down or cut off, and all its files are readable in other clusters"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsclusterdown"
+        - alert: DbfsClusterCutOff
+          expr: |
+            cluster:dbfs_cluster_silent:max == 1 and cluster:dbfs_raft_leads:max == 1
+            unless cluster:dbfs_cluster_redundant:max == 1
+          for: 1m
+          labels: {severity: critical}
+          annotations:
+            summary: "{{ $labels.cluster }} does not reach the supernodes, and some of its data has no other copy"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsclustercutoff"
+        - alert: DbfsSiteDown
+          expr: |
+            (max by (namespace, site) (dbfs_site_silent)
+              or max by (namespace, site) (last_over_time(dbfs_site_silent[1m]))) == 1
+          for: 1m
+          labels: {severity: warning}
+          annotations:
+            summary: "Site {{ $labels.site }} is down or cut off"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfssitedown"
+        - alert: DbfsQuorumInOneSite
+          expr: |
+            max by (namespace, kind, domain) (last_over_time(dbfs_critical_domain_voters[1m])) > 0
+            and on (namespace) last_over_time(dbfs_replicated_buckets[1m]) > 0
+          for: 15m
+          labels: {severity: warning}
+          annotations:
+            summary: "Buckets are replicated, but the quorum of the supernodes needs {{ $labels.kind }} {{ $labels.domain }}"
+            runbook_url: "{{ $externalLabels.dbfs_docs }}docs/operate/alerts.md#dbfsquoruminonesite"
         - alert: DbfsQuorumAtRisk
           expr: |
             sum by (namespace, cluster) (node:dbfs_raft_voter_reached:max)

@@ -27,6 +27,10 @@ pub struct BucketConfig {
     /// Whether an upload is published only when all of these clusters have it.
     #[prost(bool, optional, tag = "8")]
     pub cluster_sync: ::core::option::Option<bool>,
+    /// The clusters and sites that may hold the bucket's chunks. It must include at least `clusters` clusters that are
+    /// neither retired nor draining. Absent in a reply below feature level 22.
+    #[prost(message, optional, tag = "330")]
+    pub place: ::core::option::Option<Place>,
     /// The name of the S3 tier. Empty: no tier.
     #[prost(string, optional, tag = "9")]
     pub tier: ::core::option::Option<::prost::alloc::string::String>,
@@ -98,6 +102,13 @@ pub struct Extensions {
     /// Empty: every name is allowed.
     #[prost(string, repeated, tag = "1")]
     pub extensions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Names of clusters and of sites. Replies have them sorted.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Place {
+    /// Empty: every cluster is allowed.
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Bucket {

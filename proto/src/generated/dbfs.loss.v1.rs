@@ -16,11 +16,16 @@ pub struct Blobs {
     pub ids: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterNames {
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListReferencesRequest {
     /// Absent for the first page.
     #[prost(message, optional, tag = "1")]
     pub after: ::core::option::Option<Position>,
-    #[prost(oneof = "list_references_request::Selection", tags = "2, 3, 4, 5")]
+    #[prost(oneof = "list_references_request::Selection", tags = "2, 3, 370, 4, 5")]
     pub selection: ::core::option::Option<list_references_request::Selection>,
 }
 /// Nested message and enum types in `ListReferencesRequest`.
@@ -34,6 +39,9 @@ pub mod list_references_request {
         /// The blobs of which no cluster but this one has an intact copy.
         #[prost(string, tag = "3")]
         OnlyIn(::prost::alloc::string::String),
+        /// The same for several clusters that are lost together. Release 0.4.0 refuses it.
+        #[prost(message, tag = "370")]
+        OnlyAmong(super::ClusterNames),
         /// The blobs that wait for a copy in another cluster. If true, also the lost blobs.
         #[prost(bool, tag = "4")]
         Behind(bool),

@@ -476,6 +476,9 @@ pub struct OpenUploadRequest {
     /// 16 bytes: the trace id for the audit record, if a gateway sends items of several requests in one batch.
     #[prost(bytes = "bytes", tag = "10")]
     pub request_id: ::prost::bytes::Bytes,
+    /// Fails with E_UPLOAD_NOT_FOUND instead of opening a session. A supernode of release 0.4.0 ignores it.
+    #[prost(bool, tag = "320")]
+    pub only_existing: bool,
     /// The content has holes, so it may need much less disk space than `size_hint`.
     #[prost(bool, tag = "11")]
     pub is_sparse: bool,
@@ -485,6 +488,12 @@ pub struct OpenUploadRequest {
     pub purpose: ::core::option::Option<
         ::prost::alloc::boxed::Box<super::super::objects::v1::UploadPurpose>,
     >,
+    /// The writer's site, or the name of its cluster if that has no site. Empty: unknown.
+    #[prost(string, tag = "13")]
+    pub writer_site: ::prost::alloc::string::String,
+    /// The ids of at most 64 clusters that the client cannot reach. Any other cluster that can take the file is preferred.
+    #[prost(bytes = "bytes", repeated, tag = "14")]
+    pub avoided_cluster_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UploadSession {
@@ -506,6 +515,25 @@ pub struct UploadSession {
     /// The bucket's policy at the time of this reply. Absent if the bucket keeps its files in one cluster.
     #[prost(message, optional, tag = "7")]
     pub cluster_policy: ::core::option::Option<ClusterPolicy>,
+    /// Absent without a `cluster`, and from a supernode of release 0.4.0.
+    #[prost(message, optional, tag = "320")]
+    pub failover: ::core::option::Option<FailoverAdvice>,
+}
+/// The facts by which a client decides whether an upload leaves its cluster.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FailoverAdvice {
+    /// The installation has another cluster that is not retired.
+    #[prost(bool, tag = "1")]
+    pub has_other_clusters: bool,
+    /// The upload's cluster is retired.
+    #[prost(bool, tag = "2")]
+    pub is_retired: bool,
+    /// The upload's cluster is retired, is silent, or has refused files for some seconds although it has space.
+    #[prost(bool, tag = "3")]
+    pub is_down: bool,
+    /// Another cluster that would take the file. Set only if the upload's cluster is down, or is avoided by the request.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub other_cluster_id: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UploadStatus {
@@ -922,6 +950,9 @@ pub struct StatusReply {
     /// Collected from the reports of all groups and gateways.
     #[prost(message, repeated, tag = "60")]
     pub broken_links: ::prost::alloc::vec::Vec<BrokenLink>,
+    /// Absent while the supernodes have no leader, and from release 0.4.0.
+    #[prost(message, optional, tag = "360")]
+    pub failure_domains: ::core::option::Option<FailureDomains>,
     /// The node id of the supernode that answers.
     #[prost(uint64, tag = "61")]
     pub answered_by: u64,
@@ -965,6 +996,76 @@ pub struct StatusReply {
     #[prost(message, repeated, tag = "250")]
     pub refused_writes: ::prost::alloc::vec::Vec<RefusedWrites>,
 }
+/// What the loss of each site and each cluster would cost.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FailureDomains {
+    /// The named sites, then the clusters, each in order of name.
+    #[prost(message, repeated, tag = "1")]
+    pub domains: ::prost::alloc::vec::Vec<FailureDomain>,
+    /// Absent if there is none, and while a cluster is silent.
+    #[prost(message, optional, tag = "2")]
+    pub quorum_dependency: ::core::option::Option<QuorumDependency>,
+    /// Whether the uploads to any bucket wait for copies. Only for administrators.
+    #[prost(bool, tag = "3")]
+    pub has_synchronous_buckets: bool,
+}
+/// A site or a cluster, with the machines that it runs on.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FailureDomain {
+    #[prost(enumeration = "DomainKind", tag = "1")]
+    pub kind: i32,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// The names of its clusters. Empty for a site that has only supernodes.
+    #[prost(string, repeated, tag = "3")]
+    pub clusters: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The names of the supernodes that fail with it.
+    #[prost(string, repeated, tag = "4")]
+    pub supernodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How many of them vote.
+    #[prost(uint32, tag = "5")]
+    pub voters: u32,
+    /// None of its clusters has reported for 10 seconds. In a site, no supernode answers either.
+    #[prost(bool, tag = "6")]
+    pub silent: bool,
+    /// One of its machines also runs a node of another cluster, so it does not fail alone.
+    #[prost(bool, tag = "7")]
+    pub shares_machines: bool,
+    /// The voters that answer are a majority without it.
+    #[prost(bool, tag = "8")]
+    pub keeps_quorum: bool,
+    /// It has no sole content, and another cluster reports. Absent until the files are counted after an upgrade.
+    /// Non-administrators get it only for a silent domain.
+    #[prost(bool, optional, tag = "9")]
+    pub redundant: ::core::option::Option<bool>,
+    /// Only for administrators. Absent until the files are counted after an upgrade.
+    #[prost(message, optional, tag = "10")]
+    pub sole_content: ::core::option::Option<SoleContent>,
+}
+/// The content of a failure domain that has no intact copy in a reporting cluster outside it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SoleContent {
+    /// Versions with chunks, including the history, snapshots and the trash.
+    #[prost(uint64, tag = "1")]
+    pub files: u64,
+    /// How many of them are in buckets that keep their files in several clusters.
+    #[prost(uint64, tag = "2")]
+    pub replicated_files: u64,
+    /// Key-value stores.
+    #[prost(uint64, tag = "3")]
+    pub stores: u64,
+}
+/// A site, cluster or zone whose loss would stop the supernodes although another cluster survives.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QuorumDependency {
+    #[prost(enumeration = "DomainKind", tag = "1")]
+    pub kind: i32,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// The number of voters in it.
+    #[prost(uint32, tag = "3")]
+    pub voters: u32,
+}
 /// Writes to a bucket that were recently refused for lack of room, by writers who may not purge all of its trash.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RefusedWrites {
@@ -984,6 +1085,9 @@ pub struct MachineStatus {
     pub address: ::prost::alloc::string::String,
     #[prost(enumeration = "ServerKind", repeated, tag = "3")]
     pub roles: ::prost::alloc::vec::Vec<i32>,
+    /// The cluster that its invitation has named. Empty from release 0.4.0.
+    #[prost(string, tag = "370")]
+    pub cluster: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "4")]
     pub processes: ::prost::alloc::vec::Vec<MachineProcess>,
     /// Why a setting is not in effect on the machine. Only for administrators.
@@ -1283,6 +1387,9 @@ pub struct GroupMember {
     /// The member's metadata disk has less free space than its reserve.
     #[prost(bool, tag = "23")]
     pub disk_full: bool,
+    /// For a supernode, the failure domain above its zone: a site, or a cluster that has no site. Empty: none.
+    #[prost(string, tag = "24")]
+    pub site: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Load {
@@ -1897,6 +2004,38 @@ impl ExistingDirectory {
             "EXISTING_DIRECTORY_REPLACE" => Some(Self::Replace),
             "EXISTING_DIRECTORY_KEEP" => Some(Self::Keep),
             "EXISTING_DIRECTORY_UPDATE" => Some(Self::Update),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DomainKind {
+    Unspecified = 0,
+    Cluster = 1,
+    Site = 2,
+    Zone = 3,
+}
+impl DomainKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DOMAIN_KIND_UNSPECIFIED",
+            Self::Cluster => "DOMAIN_KIND_CLUSTER",
+            Self::Site => "DOMAIN_KIND_SITE",
+            Self::Zone => "DOMAIN_KIND_ZONE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DOMAIN_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "DOMAIN_KIND_CLUSTER" => Some(Self::Cluster),
+            "DOMAIN_KIND_SITE" => Some(Self::Site),
+            "DOMAIN_KIND_ZONE" => Some(Self::Zone),
             _ => None,
         }
     }

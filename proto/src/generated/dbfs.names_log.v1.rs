@@ -17,6 +17,10 @@ pub struct Command {
     /// When the leader proposed the command: nanoseconds since 1970, wall clock. Since feature level 22.
     #[prost(sfixed64, optional, tag = "7")]
     pub proposed_nanos: ::core::option::Option<i64>,
+    /// Present if the supernodes span several sites: whether one outside the leader's site answers. If none does, buckets
+    /// with synchronous replication refuse new versions. Since feature level 22.
+    #[prost(bool, optional, tag = "310")]
+    pub other_site_answers: ::core::option::Option<bool>,
     #[prost(
         oneof = "command::Body",
         tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 263, 70, 63, 64, 65, 66, 90, 231, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151, 170, 180, 181, 200, 201, 202, 210, 220, 225, 226, 240"
@@ -173,6 +177,10 @@ pub struct Reply {
     /// reply.
     #[prost(uint64, optional, tag = "5")]
     pub refusing_bucket: ::core::option::Option<u64>,
+    /// The command has `other_site_answers`, and may have stored a version in a bucket with synchronous replication. The
+    /// caller must not get this reply before two sites have the command.
+    #[prost(bool, tag = "310")]
+    pub awaits_other_site: bool,
     #[prost(
         oneof = "reply::Body",
         tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 110, 150, 151, 180, 225"
@@ -1318,6 +1326,9 @@ pub struct LeaseCopies {
     /// The uploads that are still in progress.
     #[prost(uint64, repeated, tag = "2")]
     pub running: ::prost::alloc::vec::Vec<u64>,
+    /// How many small files the cluster may copy at once. 0: as many as large ones. From level 22.
+    #[prost(uint32, tag = "350")]
+    pub slots: u32,
 }
 /// Records the clusters' answers about blobs, and the progress of a cluster's check.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -86,6 +86,10 @@ pub struct CacheRead {
     /// With `tier_grant`: the node reads the chunk from its fragments instead.
     #[prost(bool, tag = "5")]
     pub decode: bool,
+    /// With `tier_grant`: as in the reader's ticket. 0 if this cluster is outside the bucket's place, so that the node
+    /// does not cache the chunk: a cluster stores such a version only if it has left that place, which is a reset.
+    #[prost(uint64, tag = "330")]
+    pub place_revision: u64,
     /// A grant to read or copy a chunk. In place of the chunk, the get returns one block with the block checksums that the
     /// asked node has stored for it: 8 bytes each, big-endian, in any order, then zeros. The other fields are then unused.
     #[prost(bytes = "bytes", tag = "6")]

@@ -283,6 +283,9 @@ pub struct DescribeReply {
     /// The lowest feature level at which the member's build serves. 0 from release 0.4.0, which lacks `force_level`.
     #[prost(uint32, tag = "13")]
     pub floor: u32,
+    /// The member leads with a quorum, or has recently heard from a leader that commits. False from release 0.4.0.
+    #[prost(bool, tag = "370")]
+    pub sees_quorum: bool,
     #[prost(message, optional, tag = "20")]
     pub report: ::core::option::Option<MemberReport>,
     /// 0 until the group is rebuilt (`runtime/consensus/src/timeline.rs`).
@@ -306,6 +309,9 @@ pub struct Member {
     pub zone: ::prost::alloc::string::String,
     #[prost(string, tag = "6")]
     pub host: ::prost::alloc::string::String,
+    /// The site in the member's configuration.
+    #[prost(string, tag = "310")]
+    pub site: ::prost::alloc::string::String,
     #[prost(bool, tag = "7")]
     pub voter: bool,
     #[prost(bool, tag = "8")]
@@ -661,7 +667,7 @@ pub mod raft_client {
             req.extensions_mut().insert(GrpcMethod::new("dbfs.raft.v1.Raft", "Join"));
             self.inner.unary(req, path, codec).await
         }
-        /// Replaces the caller's own record (addresses, name, zone, host). Leader only.
+        /// Replaces the caller's own record (addresses, name, site, zone, host). Leader only.
         pub async fn announce(
             &mut self,
             request: impl tonic::IntoRequest<super::AnnounceRequest>,
@@ -772,7 +778,7 @@ pub mod raft_server {
             &self,
             request: tonic::Request<super::JoinRequest>,
         ) -> std::result::Result<tonic::Response<super::JoinReply>, tonic::Status>;
-        /// Replaces the caller's own record (addresses, name, zone, host). Leader only.
+        /// Replaces the caller's own record (addresses, name, site, zone, host). Leader only.
         async fn announce(
             &self,
             request: tonic::Request<super::AnnounceRequest>,

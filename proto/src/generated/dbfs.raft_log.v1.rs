@@ -253,6 +253,9 @@ pub struct Record {
     pub zone: ::prost::alloc::string::String,
     #[prost(string, tag = "5")]
     pub host: ::prost::alloc::string::String,
+    /// Empty below the state machine's `SITE_LEVEL`.
+    #[prost(string, tag = "310")]
+    pub site: ::prost::alloc::string::String,
     #[prost(uint32, tag = "6")]
     pub level: u32,
     #[prost(bytes = "bytes", repeated, tag = "7")]

@@ -335,6 +335,10 @@ pub struct TicketRules {
     /// Only if they differ from those that the caller knows.
     #[prost(message, optional, tag = "7")]
     pub revoked_keys: ::core::option::Option<RevokedKeys>,
+    /// The revision of the buckets' places at which the caller's cluster last left one; 0 if it never has. The caller
+    /// empties its read cache when this changes.
+    #[prost(uint64, tag = "330")]
+    pub cache_reset: u64,
 }
 /// The public keys whose certificates prove no role.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -430,6 +434,9 @@ pub struct PollCopiesRequest {
     /// The upload ids of the running copy operations. The cluster's other copy operations have failed, and are aborted.
     #[prost(uint64, repeated, tag = "3")]
     pub running: ::prost::alloc::vec::Vec<u64>,
+    /// The caller is a new leader, and continues the copies of its predecessor. The call only lists them.
+    #[prost(bool, tag = "350")]
+    pub resumes: bool,
     /// Bytes received since the previous call.
     #[prost(uint64, tag = "4")]
     pub received_bytes: u64,

@@ -115,6 +115,22 @@ pub struct Read {
     /// At the cluster `cluster_id`.
     #[prost(message, optional, tag = "9")]
     pub replica: ::core::option::Option<ReplicaHint>,
+    /// Set if the bucket has a place. `digest` is then empty, so that nodes of release 0.4.0 refuse a cached read.
+    #[prost(message, optional, tag = "330")]
+    pub place: ::core::option::Option<Place>,
+    /// The revision of the buckets' places. A node caches nothing for a revision below `TicketRules.cache_reset`.
+    #[prost(uint64, tag = "331")]
+    pub place_revision: u64,
+}
+/// The limit on caching a version whose bucket has a place.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Place {
+    /// Replaces `Read.digest`.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub digest: ::prost::bytes::Bytes,
+    /// The clusters that may cache the version. Any other cluster only relays it.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub cluster_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// Where the only chunk of a small version was stored when it was sealed. The replica may have moved since.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -44,6 +44,16 @@ groups:
           max by (namespace, cluster) (dbfs_raft_leads)
           or 0 * max by (namespace, cluster) (last_over_time(dbfs_raft_leads[1h]))
           or 0 * max by (namespace, cluster) (dbfs_cluster_silent == 1)
+      # 1 if the supernodes have no recent report from the cluster, otherwise 0.
+      - record: cluster:dbfs_cluster_silent:max
+        expr: |
+          max by (namespace, cluster) (dbfs_cluster_silent)
+          or max by (namespace, cluster) (last_over_time(dbfs_cluster_silent[1m]))
+      # 1 if every file and key-value store is readable without the cluster, otherwise 0.
+      - record: cluster:dbfs_cluster_redundant:max
+        expr: |
+          max by (namespace, cluster) (dbfs_cluster_redundant)
+          or max by (namespace, cluster) (last_over_time(dbfs_cluster_redundant[1m]))
       # Each voter once, also while two leaders overlap or none reports.
       - record: node:dbfs_raft_voter_reached:max
         expr: |
