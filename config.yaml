@@ -238,7 +238,7 @@ chunkserver:
   zone: ""
   # Name of the machine. Processes with the same host are one failure domain. Empty: the machine's own name.
   host: ""
-  # Location of the cluster, for display and for the choice of a second cluster.
+  # The site of a cluster that has never had one. `dbfs cluster set NAME --site SITE` changes it later.
   site: ""
   # Directory for metadata: Raft log, state machine, identity of the node.
   data_dir: ""

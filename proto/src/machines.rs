@@ -67,3 +67,8 @@ impl v1::Setting {
 pub fn invitation_id(digest: &[u8]) -> String {
     digest.iter().take(4).map(|byte| format!("{byte:02x}")).collect()
 }
+
+/// Whether an invitation has terms that the supernodes of release 0.4.0 would ignore or refuse.
+pub fn uses_sites(terms: &v1::InviteRequest) -> bool {
+    terms.founds_cluster || terms.cluster.is_empty() || !terms.site.is_empty()
+}

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::machines::{CertificateRequest, CheckIn, JoinRequest, MachineKey, ServerRole};
+use client::machines::{CertificateRequest, CheckIn, InvitationTerms, JoinRequest, MachineKey, ServerRole};
 use common::tls::{self, Role};
 use dbfs_tests::{Installation, Shape, eventually, until};
 use proto::access::v1::LoginAnonymouslyRequest;
@@ -29,7 +29,10 @@ async fn certificates_end_with_their_machine() {
     let client = connect(&installation).await;
     let key = MachineKey { id: "1".repeat(32), secret: "2".repeat(32) };
     let address = "127.0.0.1".to_owned();
-    let invitation = client.machines().invite(Duration::from_secs(3600), &ServerRole::ALL, "alpha").await.unwrap();
+    let expires_in = Duration::from_secs(3600);
+    let terms =
+        InvitationTerms { expires_in, roles: ServerRole::ALL.into(), cluster: "alpha".into(), ..Default::default() };
+    let invitation = client.machines().invite(&terms).await.unwrap();
     let join = JoinRequest { key: key.clone(), name: "old".into(), address: address.clone(), ..Default::default() };
     client.machines().join(&invitation.token, &join).await.unwrap();
     let certify = async |role: ServerRole, identity: &std::path::Path| {

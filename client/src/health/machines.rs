@@ -12,6 +12,9 @@ const REPAIR_PROCESS: &str = "mount a missing disk, or mount a new one there and
                               that machine; for other causes, read logs/ in the server's data directory";
 const CHECK_LOGS: &str = "if this persists, read its log in logs/ in the data directory of its `dbfs server`";
 const INVITE: &str = "start the machines that are down, or add one with `dbfs invite`";
+const GRANT_ROLE: &str = "a machine with that role can act as an administrator, so choose machines that you trust";
+/// The number of machines whose supernodes survive the loss of one of them.
+const SUPERNODE_MACHINES_MIN: usize = 3;
 
 /// Whether the group's leader hears from `member`.
 pub(super) fn answers(member: &Member) -> bool {
@@ -107,6 +110,26 @@ pub(super) fn check(report: &Report, found: &mut Vec<Problem>) {
         };
     }
     found.splice(..0, report.machines.iter().flat_map(|machine| problems_of(report, machine)));
+    found.extend(check_roles(report));
+}
+
+/// Names a machine that could provide a missing voter of the supernodes.
+fn check_roles(report: &Report) -> Option<Problem> {
+    let running = report.machines.iter().filter(|machine| condition_of(report, machine) == Condition::Running);
+    let (granted, others): (Vec<_>, Vec<_>) = running.partition(|it| it.roles.contains(&ServerRole::Supernode));
+    let answering = report.names.members.iter().filter(|member| answers(member)).map(|member| &member.host);
+    let hosts = BTreeSet::from_iter(answering.chain(granted.iter().map(|machine| &machine.name))).len();
+    let candidate = others.first()?;
+    if hosts >= SUPERNODE_MACHINES_MIN || hosts + others.len() < SUPERNODE_MACHINES_MIN {
+        return None;
+    }
+    let roles = ServerRole::join(&[candidate.roles.as_slice(), &[ServerRole::Supernode]].concat());
+    let text = format!(
+        "the supernodes run on {hosts} of the {SUPERNODE_MACHINES_MIN} machines that their voters need: add one with \
+         `dbfs node set --host {} --roles {roles}`",
+        candidate.name
+    );
+    Some(Problem::new(Health::Healthy, text, GRANT_ROLE))
 }
 
 /// Only a refused change degrades the installation, because a rolling restart waits for a healthy one between its

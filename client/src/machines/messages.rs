@@ -27,6 +27,16 @@ impl ServerRole {
     /// All roles.
     pub const ALL: [Self; 3] = [Self::Supernode, Self::Chunkserver, Self::Gateway];
 
+    /// Each of `roles` once, in the order of [`ServerRole::ALL`].
+    pub fn sorted(roles: &[Self]) -> Vec<Self> {
+        Self::ALL.into_iter().filter(|role| roles.contains(role)).collect()
+    }
+
+    /// The names of `roles` as a value of `--roles`.
+    pub fn join(roles: &[Self]) -> String {
+        Vec::from_iter(Self::sorted(roles).iter().map(Self::to_string)).join(",")
+    }
+
     pub(super) fn to_wire(self) -> i32 {
         match self {
             Self::Supernode => ServerKind::Supernode.into(),
@@ -51,6 +61,21 @@ impl fmt::Display for ServerRole {
     }
 }
 
+/// What an invitation permits.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct InvitationTerms {
+    /// How long the token is valid: 1 second to 30 days.
+    pub expires_in: Duration,
+    /// The roles for which the machine gets certificates.
+    pub roles: Vec<ServerRole>,
+    /// The cluster of its nodes. Empty: none, for a machine without nodes.
+    pub cluster: String,
+    /// The site of the cluster, or of a machine without one. Empty: whichever the cluster has.
+    pub site: String,
+    /// Whether `cluster` may be a new name. The first machine with nodes then founds it.
+    pub founds_cluster: bool,
+}
+
 /// The permission for one machine to join.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Invitation {
@@ -60,8 +85,32 @@ pub struct Invitation {
     pub expires_in: Duration,
     /// The roles for which the machine gets certificates.
     pub roles: Vec<ServerRole>,
-    /// The cluster of its nodes.
+    /// The cluster of its nodes; empty for none.
     pub cluster: String,
+    /// The site that it will be in; empty for none.
+    pub site: String,
+}
+
+/// A cluster that an invitation has named, and that has not registered yet.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PlannedCluster {
+    /// Its name.
+    pub name: String,
+    /// Its site; empty for none.
+    pub site: String,
+    /// Whether it has neither a machine nor an open invitation.
+    pub is_abandoned: bool,
+}
+
+/// A change of a machine that has joined.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct MachineChange {
+    /// All of its roles. Empty: unchanged.
+    pub roles: Vec<ServerRole>,
+    /// The cluster for a machine that belongs to none. Empty: unchanged.
+    pub cluster: String,
+    /// The site of a machine that belongs to no cluster; empty for none.
+    pub site: Option<String>,
 }
 
 /// An invitation that no machine has used yet.
@@ -73,8 +122,10 @@ pub struct OpenInvitation {
     /// The roles that it grants.
     #[schema(value_type = Vec<String>)]
     pub roles: Vec<ServerRole>,
-    /// The cluster for the machine's disks.
+    /// The cluster for the machine's disks; empty for a machine without a cluster.
     pub cluster: String,
+    /// The site that the machine will be in; empty if it has none.
+    pub site: String,
     /// How long it remains valid.
     pub expires_in_millis: u64,
 }
@@ -82,7 +133,7 @@ pub struct OpenInvitation {
 impl From<wire::OpenInvitation> for OpenInvitation {
     fn from(wire: wire::OpenInvitation) -> Self {
         let roles = wire.roles.into_iter().filter_map(ServerRole::from_wire).collect();
-        Self { id: wire.id, roles, cluster: wire.cluster, expires_in_millis: wire.expires_in_millis }
+        Self { id: wire.id, roles, cluster: wire.cluster, site: wire.site, expires_in_millis: wire.expires_in_millis }
     }
 }
 
@@ -114,6 +165,8 @@ pub struct JoinRequest {
     pub hosts: Vec<String>,
     /// The number of its disks. Each adds a node.
     pub disks: u32,
+    /// Its site, which must agree with the invitation and the cluster. Empty: whichever they have.
+    pub site: String,
     /// Validate the request, change nothing, and connect to `ports` at `address`.
     pub check_only: bool,
     /// The ports that other machines must reach, at most 300.
@@ -125,14 +178,31 @@ pub struct JoinRequest {
 pub struct Membership {
     /// The requested name, with a suffix such as `-2` if it was taken.
     pub name: String,
-    /// The roles that its invitation has granted.
+    /// The roles that administrators have granted.
     pub roles: Vec<ServerRole>,
-    /// The cluster of its nodes.
+    /// How often they have taken a role away.
+    pub dismissals: Dismissals,
+    /// The cluster of its nodes; empty for none.
     pub cluster: String,
+    /// The site of `cluster`, or the machine's own; empty for none.
+    pub site: String,
+    /// Whether `cluster` has not registered yet.
+    pub awaits_cluster: bool,
+    /// The name of the only machine that may found `cluster`. Empty once the cluster has registered.
+    pub founder: String,
     /// The certificates that its processes must trust.
     pub ca_pem: String,
     /// All supernodes and the nodes of `cluster`, including the machine's own. Live ones come first.
     pub peers: Vec<Peer>,
+}
+
+/// How often a machine has lost each role. Once a number rises, the machine deletes its processes of that role.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Dismissals {
+    /// For the role supernode.
+    pub supernodes: u32,
+    /// For the role gateway.
+    pub gateways: u32,
 }
 
 /// A member of the names group or of a cluster.
@@ -216,7 +286,7 @@ pub struct Machine {
     pub name: String,
     /// The host name or IP address at which the other machines reach it.
     pub address: String,
-    /// The roles that its invitation has granted.
+    /// The roles that administrators have granted.
     #[schema(value_type = Vec<String>)]
     pub roles: Vec<ServerRole>,
     /// The cluster that its invitation has named. Empty if it has none, or the supernodes run release 0.4.0.
@@ -271,10 +341,15 @@ impl From<wire::Membership> for Membership {
         let peer = |wire::Peer { role, name, host, control, data, live }| {
             Some(Peer { role: ServerRole::from_wire(role)?, name, host, control, data, live })
         };
+        let wire::Dismissals { supernodes, gateways } = wire.dismissals.unwrap_or_default();
         Self {
             name: wire.name,
             roles: wire.roles.into_iter().filter_map(ServerRole::from_wire).collect(),
+            dismissals: Dismissals { supernodes, gateways },
             cluster: wire.cluster,
+            site: wire.site,
+            awaits_cluster: wire.awaits_cluster,
+            founder: wire.founder,
             ca_pem: wire.ca_pem,
             peers: wire.peers.into_iter().filter_map(peer).collect(),
         }

@@ -9,7 +9,7 @@ mod settings;
 mod token;
 
 pub use messages::{
-    CertificateRequest, CheckIn, CheckedIn, Invitation, JoinRequest, Machine, MachineKey, Membership, OpenInvitation,
-    Peer, ProcessInfo, ServerRole,
+    CertificateRequest, CheckIn, CheckedIn, Dismissals, Invitation, InvitationTerms, JoinRequest, Machine,
+    MachineChange, MachineKey, Membership, OpenInvitation, Peer, PlannedCluster, ProcessInfo, ServerRole,
 };
 pub use token::JoinToken;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use common::ids::NodeId;
 use proto::names::v1 as wire;
+use proto::replication::v1::SetClusterSiteRequest;
 
 use super::NodeOrder;
 use crate::error::Error;
@@ -19,6 +20,16 @@ impl Clusters<'_> {
         let request = wire::RetireClusterRequest { name: name.to_owned() };
         let _: wire::RetireClusterReply = self.0.change("retire cluster", request).await?;
         Ok(())
+    }
+
+    /// Admin: sets the site of a cluster, or clears it if `site` is empty. With `dry_run`, only checks the request.
+    ///
+    /// # Errors
+    /// `Denied`, `NotFound`, `Invalid`; `E_NOT_ENOUGH_CLUSTERS` if the place of a bucket needs the present site.
+    pub async fn set_site(self, name: &str, site: &str, dry_run: bool) -> Result<(), Error> {
+        self.0.0.require_new_level("commands that set a site").await?;
+        let request = SetClusterSiteRequest { cluster: name.to_owned(), site: site.to_owned(), dry_run };
+        self.0.change("set site", request).await.map(drop)
     }
 
     /// Admin: starts, pauses or stops the repair, the rebalancing or the scrubbing of a cluster. See `names.proto` for

@@ -20,7 +20,7 @@ use crate::handles::Monitoring;
 use crate::json;
 use crate::kv::{StoreState, StoreSummary};
 use crate::losses::LossStatus;
-use crate::machines::Machine;
+use crate::machines::{Machine, ServerRole};
 use crate::model::{ClusterState, GroupState, Member, REPORT_AGE_MAX};
 use crate::names::{GatewayState, GatewayStatus, Survey};
 use crate::overlay::OverlayStatus;
@@ -239,8 +239,10 @@ impl Report {
 
     /// Drops the silent gateways of removed machines, which each supernode remembers for some more minutes.
     pub(crate) fn without_removed_gateways(mut self) -> Self {
-        let known = BTreeSet::from_iter(self.machines.iter().map(Machine::gateway_name));
-        let is_removed = |name: &String| !known.is_empty() && name.ends_with("-gateway") && !known.contains(name);
+        let with_gateway = self.machines.iter().filter(|machine| machine.roles.contains(&ServerRole::Gateway));
+        let known = BTreeSet::from_iter(with_gateway.map(Machine::gateway_name));
+        let is_removed =
+            |name: &String| !self.machines.is_empty() && name.ends_with("-gateway") && !known.contains(name);
         self.gateways.retain(|gateway| gateway.state == GatewayState::Live || !is_removed(&gateway.name));
         self
     }

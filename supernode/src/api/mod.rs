@@ -36,6 +36,7 @@ use proto::control::Rpc;
 use proto::gateway::v1::gateways_server::{Gateways, GatewaysServer};
 use proto::kv::v1::stores_server::{Stores, StoresServer};
 use proto::loss::v1::losses_server::{Losses, LossesServer};
+use proto::machines::uses_sites;
 use proto::machines::v1::machines_server::{Machines, MachinesServer};
 use proto::mounts::v1::mounts_server::{Mounts, MountsServer};
 use proto::names::v1::names_server::{Names, NamesServer};
@@ -384,6 +385,9 @@ calls! { Replication in replication {
         audit "replication.limit", public_read No, secrets [], retry recorded;
     link_clusters(LinkClustersRequest) = replication::api::admin::link in clients,
         audit "cluster.link", public_read No, secrets [], retry replayed unless dry_run;
+    set_cluster_site(SetClusterSiteRequest) = replication::api::admin::set_site in clients,
+        audit "cluster.set", public_read No, secrets [], retry replayed unless dry_run,
+        needs SITES for "commands that set a site";
     get_replication(GetReplicationRequest) = replication::api::admin::get in clients,
         audit "replication.status", public_read No, secrets [];
     list_backlog(ListBacklogRequest) = replication::api::admin::list_backlog in clients,
@@ -458,16 +462,22 @@ calls! { Machines in machines {
     get_authority(GetAuthorityRequest) = enrollment::api::authority::get in clients,
         audit "ca.download", public_read No, secrets [];
     invite(InviteRequest) = enrollment::api::admin::invite in clients,
-        audit "machine.invite", public_read No, secrets [], retry replayed;
+        audit "machine.invite", public_read No, secrets [], retry replayed,
+        needs SITES for "invitations with a site, a new cluster or no cluster" if |request| uses_sites(request);
     // The secrets of invitations and machines are random, so they cannot be guessed from a digest.
     join_machine(JoinMachineRequest) = enrollment::api::join::handle in clients,
-        audit "joinmachine", public_read No, secrets [];
+        audit "joinmachine", public_read No, secrets [],
+        needs SITES for "sites and further roles of machines"
+            if |request| request.adds_roles || !request.site.is_empty();
     check_in(CheckInRequest) = enrollment::api::check_in::handle in clients,
         audit "checkin", public_read No, secrets [];
     login_machine(LoginMachineRequest) = enrollment::api::login::handle in clients,
         audit "login", public_read No, secrets [];
     remove_machine(RemoveMachineRequest) = enrollment::api::admin::remove in clients,
         audit "machine.remove", public_read No, secrets [], retry replayed;
+    set_machine(SetMachineRequest) = enrollment::api::roles::set in clients,
+        audit "machine.set", public_read No, secrets [], retry replayed unless dry_run,
+        needs SITES for "changes of machines";
     list_invitations(ListInvitationsRequest) = enrollment::api::admin::list_invitations in clients,
         audit "machine.invitations", public_read No, secrets [];
     withdraw_invitation(WithdrawInvitationRequest) = enrollment::api::admin::withdraw in clients,

@@ -7,23 +7,25 @@ use common::error::Kind;
 use common::ids::UserId;
 use common::time::ClusterTime;
 use common::tls::is_cluster_name;
-use consensus::SpaceUse;
+use consensus::{FeatureLevel, SpaceUse};
 use prost::bytes::Bytes;
 use proto::error::ErrorCode;
-use proto::machines::invitation_id;
-use proto::machines::v1::InviteRequest;
+use proto::machines::v1::{InviteRequest, SetMachineRequest};
+use proto::machines::{invitation_id, uses_sites};
+use proto::names::v1::ServerKind;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_machines::Change;
 use proto::names_log::v1::reply::Body as Reply;
 use raft_server::row::{self, Encoded, NUMBER_MAX, TableRow, sql, unreadable};
 
 use super::audit::{describe, role_names};
-use super::settings;
 use super::tables::{self, Invitation, Machine, StoredAuthority};
+use super::{founders, roles, settings, sites};
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
 use crate::model::access::{revocation, user};
 use crate::model::apply_context::ApplyContext;
+use crate::model::clusters::site_change;
 use crate::model::command::{ApplyResult, Audit, Declaration, Effects, LogCommand, RpcReply, largest};
 use crate::model::delegations::terms::RightsLoss;
 use crate::model::error::ApplyError;
@@ -43,13 +45,13 @@ impl LogCommand for log::ChangeMachines {
         let Self { caller, wall_millis, login_expires_millis, ref change } = *self;
         let (update, ends_login) = match change {
             Some(Change::Update(update)) => (Some(update), update.login.is_some()),
-            Some(Change::Join(_) | Change::Remove(_)) => (None, true),
+            Some(Change::Join(_) | Change::Remove(_) | Change::SetMachine(_)) => (None, true),
             Some(Change::SetAuthority(_) | Change::RevokeKeys(_) | Change::ChangeSetting(_)) => (None, false),
-            Some(Change::Invite(_) | Change::Withdraw(_)) | None => (None, false),
+            Some(Change::Invite(_) | Change::Withdraw(_) | Change::AddRoles(_)) | None => (None, false),
         };
         let login = update.and_then(|update| update.login).unwrap_or_default();
         Declaration {
-            level: levels::needed_if(update.is_some_and(|update| !update.keys.is_empty()), levels::MACHINE_KEYS),
+            level: change.as_ref().map_or(FeatureLevel::FIRST, level_of),
             space: SpaceUse::Frees,
             largest_number: largest(caller, [wall_millis, login_expires_millis, login.user_id, login.login_id]),
             audit: Audit::Described(Box::new(move |at| describe(at, self))),
@@ -60,13 +62,15 @@ impl LogCommand for log::ChangeMachines {
 
     fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
         let change = self.change.as_ref().ok_or_else(|| unreadable("a change of machines is from a newer build"))?;
-        if !matches!(change, Change::Join(_) | Change::Update(_)) {
+        if !matches!(change, Change::Join(_) | Change::AddRoles(_) | Change::Update(_)) {
             check(caller(at, self.caller)?, Action::Administer(ACTION))?;
         }
         let has_changed = match change {
             Change::SetAuthority(change) => set_authority(at, change)?,
             Change::Invite(terms) => invite(at, terms, self.wall_millis)?,
             Change::Join(change) => join(at, self, change)?,
+            Change::AddRoles(change) => add_roles(at, change, self.wall_millis)?,
+            Change::SetMachine(request) => set_machine(at, self, request)?,
             Change::Update(change) => update(at, self, change)?,
             Change::Remove(name) => remove(at, self, name)?,
             Change::RevokeKeys(keys) => revoke(at, &keys.digests)?,
@@ -74,6 +78,20 @@ impl LogCommand for log::ChangeMachines {
             Change::ChangeSetting(request) => settings::change(at.tables, request)?,
         };
         Ok(Reply::Worked(log::Worked { count: has_changed.into(), ..log::Worked::default() }))
+    }
+}
+
+fn level_of(change: &Change) -> FeatureLevel {
+    match change {
+        Change::Update(it) => {
+            let has_keys = [&it.keys, &it.supernode_keys, &it.gateway_keys].iter().any(|keys| !keys.is_empty());
+            levels::needed_if(has_keys, levels::MACHINE_KEYS)
+        }
+        Change::Invite(terms) => levels::needed_if(uses_sites(terms), levels::SITES),
+        Change::Join(join) => levels::needed_if(!join.site.is_empty(), levels::SITES),
+        Change::AddRoles(_) | Change::SetMachine(_) => levels::SITES,
+        Change::SetAuthority(_) | Change::Remove(_) | Change::RevokeKeys(_) => FeatureLevel::FIRST,
+        Change::Withdraw(_) | Change::ChangeSetting(_) => FeatureLevel::FIRST,
     }
 }
 
@@ -94,11 +112,12 @@ fn set_authority(at: ApplyContext<'_>, change: &log::SetAuthority) -> Result<boo
 }
 
 pub(super) fn check_terms(terms: &InviteRequest) -> Result<(), Refusal> {
+    let needs_cluster = !terms.cluster.is_empty() || terms.roles.contains(&ServerKind::Node.into());
     let problem = if !(1000..=INVITATION_MILLIS_MAX).contains(&terms.expires_in_millis) {
         "an invitation must expire after 1s to 30d"
     } else if terms.roles.is_empty() || role_names(&terms.roles).len() != terms.roles.len() {
         "an invitation needs one or more distinct roles: supernode, chunkserver, gateway"
-    } else if !is_cluster_name(&terms.cluster) {
+    } else if needs_cluster && !is_cluster_name(&terms.cluster) {
         "an invitation needs a cluster name of 1 to 63 lower-case letters, digits and hyphens"
     } else if terms.secret_digest.len() != blake3::OUT_LEN {
         "the digest of an invitation's secret must have 32 bytes"
@@ -113,6 +132,9 @@ fn invite(at: ApplyContext<'_>, terms: &InviteRequest, wall_millis: u64) -> Resu
     tables::require_authority(at.tables)?;
     if tables::invitation(at.tables, &terms.secret_digest)?.is_some() {
         return Ok(false);
+    }
+    if uses_sites(terms) {
+        sites::check_invitation(at.tables, terms)?;
     }
     if row::one::<u64>(at.tables, "SELECT count(*) FROM invitations", [])? >= INVITATIONS_MAX {
         let query = "SELECT secret_digest FROM invitations
@@ -132,6 +154,9 @@ fn invite(at: ApplyContext<'_>, terms: &InviteRequest, wall_millis: u64) -> Resu
         used_by: None,
     };
     invitation.insert(at.tables)?;
+    if terms.founds_cluster {
+        founders::reserve(at.tables, terms)?;
+    }
     Ok(true)
 }
 
@@ -157,6 +182,7 @@ fn withdraw(at: ApplyContext<'_>, id: &str) -> Result<bool, ApplyError> {
         let statement = "UPDATE invitations SET expires_millis = 0, expires_wall_millis = 0 WHERE secret_digest = ?1";
         row::execute(at.tables, statement, [&invitation.secret_digest])?;
     }
+    founders::release_unused(at.tables)?;
     Ok(invitations.iter().any(|invitation| !invitation.is_withdrawn()))
 }
 
@@ -168,10 +194,50 @@ fn join(at: ApplyContext<'_>, command: &log::ChangeMachines, join: &log::JoinMac
     if let Some(replaced) = tables::by_id(at.tables, &plan.machine.id)? {
         end_login(at, command, &replaced)?;
     }
-    let statement = "UPDATE invitations SET used_by = ?2 WHERE secret_digest = ?1";
-    row::execute(at.tables, statement, (&*join.invitation_digest, &plan.machine.id))?;
-    plan.machine.save(at.tables)?;
+    if plan.gives_site {
+        site_change::assign(at.tables, &plan.machine.record.0.cluster, &join.site)?;
+    }
+    use_invitation(at, &join.invitation_digest, &plan.machine)
+}
+
+fn add_roles(at: ApplyContext<'_>, addition: &log::AddRoles, wall_millis: u64) -> Result<bool, ApplyError> {
+    let Some(machine) = roles::plan_addition(at.tables, addition, at.now, wall_millis)? else { return Ok(false) };
+    use_invitation(at, &addition.invitation_digest, &machine)
+}
+
+fn use_invitation(at: ApplyContext<'_>, digest: &[u8], machine: &Machine) -> Result<bool, ApplyError> {
+    row::execute(at.tables, "UPDATE invitations SET used_by = ?2 WHERE secret_digest = ?1", (digest, &machine.id))?;
+    machine.save(at.tables)?;
+    founders::choose(at.tables, &machine.record.0.cluster)?;
     Ok(true)
+}
+
+fn set_machine(
+    at: ApplyContext<'_>,
+    command: &log::ChangeMachines,
+    request: &SetMachineRequest,
+) -> Result<bool, ApplyError> {
+    let earlier = tables::require_machine(at.tables, &request.name)?;
+    let mut machine = roles::plan_change(at.tables, request)?;
+    let mut keys = Vec::new();
+    if earlier.has_role(ServerKind::Supernode) && !machine.has_role(ServerKind::Supernode) {
+        end_login(at, command, &machine)?;
+        let record = &mut machine.record.0;
+        record.login = None;
+        keys.append(&mut record.supernode_keys);
+        let dismissals = record.dismissals.get_or_insert_default();
+        dismissals.supernodes = dismissals.supernodes.saturating_add(1);
+    }
+    if earlier.has_role(ServerKind::Gateway) && !machine.has_role(ServerKind::Gateway) {
+        let record = &mut machine.record.0;
+        keys.append(&mut record.gateway_keys);
+        let dismissals = record.dismissals.get_or_insert_default();
+        dismissals.gateways = dismissals.gateways.saturating_add(1);
+    }
+    machine.save(at.tables)?;
+    founders::choose(at.tables, &machine.record.0.cluster)?;
+    revoke_unshared(at, &machine.id, keys)?;
+    Ok(machine.record.0 != earlier.record.0)
 }
 
 fn update(
@@ -180,6 +246,15 @@ fn update(
     change: &log::UpdateMachine,
 ) -> Result<bool, ApplyError> {
     let mut machine = tables::authenticate(at.tables, &change.proof.clone().unwrap_or_default())?;
+    // The machine may have lost a role since the proposer has checked it.
+    let was_dismissed = machine.record.0.dismissals.is_some_and(|it| it.supernodes > 0);
+    let needs_supernode = !change.supernode_keys.is_empty() || change.login.is_some() && was_dismissed;
+    if needs_supernode && !machine.has_role(ServerKind::Supernode)
+        || !change.gateway_keys.is_empty() && !machine.has_role(ServerKind::Gateway)
+    {
+        let message = format!("machine {} has lost the role for this request", machine.name);
+        return Err(Refusal::new(Kind::Denied, ErrorCode::Denied, message).into());
+    }
     if change.login.is_some() {
         end_login(at, command, &machine)?;
         machine.record.0.login = change.login;
@@ -187,23 +262,31 @@ fn update(
     if change.report.is_some() {
         machine.record.0.report.clone_from(&change.report);
     }
-    let keys = &mut machine.record.0.keys;
-    keys.extend_from_slice(&change.keys);
-    keys.sort();
-    keys.dedup();
+    let record = &mut machine.record.0;
+    for (keys, added) in [
+        (&mut record.keys, &change.keys),
+        (&mut record.supernode_keys, &change.supernode_keys),
+        (&mut record.gateway_keys, &change.gateway_keys),
+    ] {
+        keys.extend_from_slice(added);
+        keys.sort();
+        keys.dedup();
+    }
     machine.save(at.tables)?;
     Ok(true)
 }
 
 fn remove(at: ApplyContext<'_>, command: &log::ChangeMachines, name: &str) -> Result<bool, ApplyError> {
-    let machine = tables::by_name(at.tables, name)?.ok_or_else(|| {
-        Refusal::new(Kind::NotFound, ErrorCode::NotFound, format!("there is no machine '{name}'"))
-            .hint("`dbfs status --json` lists the machines")
-    })?;
+    let machine = tables::require_machine(at.tables, name)?;
     end_login(at, command, &machine)?;
     machine.delete(at.tables)?;
-    let mut keys = machine.record.0.keys;
-    for other in tables::machines(at.tables)? {
+    founders::choose(at.tables, &machine.record.0.cluster)?;
+    revoke_unshared(at, &machine.id, machine.record.0.keys)
+}
+
+/// Revokes those `keys` of the machine with the id `owner` that no other machine has.
+fn revoke_unshared(at: ApplyContext<'_>, owner: &str, mut keys: Vec<Bytes>) -> Result<bool, ApplyError> {
+    for other in tables::machines(at.tables)?.iter().filter(|other| other.id != owner) {
         keys.retain(|key| other.record.0.keys.binary_search(key).is_err());
     }
     revoke(at, &keys)

@@ -18,13 +18,29 @@ pub(super) fn describe(at: ApplyContext<'_>, command: &log::ChangeMachines) -> r
         Some(Change::Invite(it)) => {
             let roles = role_names(&it.roles).join(",");
             let detail = format!("roles={roles} cluster={} lifetime={}s", it.cluster, it.expires_in_millis / 1000);
+            let detail = detail + &field("site", &it.site) + if it.founds_cluster { " founds" } else { "" };
             setting("machine.invite", &format!("invitation:{}", invitation_id(&it.secret_digest)), &detail)
         }
         Some(Change::Join(it)) => {
             let user = format!("machine:{}", tables::choose_name(at.tables, it)?);
             let detail = format!("invitation={} hosts={}", invitation_id(&it.invitation_digest), it.hosts.join(","));
+            let detail = detail + &field("site", &it.site);
             // A machine needs an administrator's invitation.
             return Ok(Some(Topic::Administration.event("machine.join", "", &user, &detail).with_user(user)));
+        }
+        Some(Change::AddRoles(it)) => {
+            let machine = tables::by_id(at.tables, it.proof.as_ref().map_or("", |proof| &proof.id))?;
+            let user = format!("machine:{}", machine.map(|machine| machine.name).unwrap_or_default());
+            let terms = tables::invitation(at.tables, &it.invitation_digest)?.map(|invitation| invitation.terms.0);
+            let roles = role_names(&terms.unwrap_or_default().roles).join(",");
+            let detail = format!("invitation={} roles={roles}", invitation_id(&it.invitation_digest));
+            return Ok(Some(Topic::Administration.event("machine.roles", "", &user, &detail).with_user(user)));
+        }
+        Some(Change::SetMachine(it)) => {
+            let site = it.site.as_deref().map_or("", |site| if site.is_empty() { "none" } else { site });
+            let roles = role_names(&it.roles).join(",");
+            let detail = [field("roles", &roles), field("cluster", &it.cluster), field("site", site)].concat();
+            setting("machine.set", &format!("machine:{}", it.name), detail.trim_start())
         }
         Some(Change::Remove(name)) => setting("machine.remove", &format!("machine:{name}"), ""),
         Some(Change::Withdraw(id)) => setting("machine.withdraw", &format!("invitation:{id}"), ""),
@@ -35,6 +51,11 @@ pub(super) fn describe(at: ApplyContext<'_>, command: &log::ChangeMachines) -> r
         Some(Change::Update(_) | Change::RevokeKeys(_)) | None => return Ok(None),
     };
     command.caller.map(|caller| add_caller(at, caller, None, event)).transpose()
+}
+
+/// A further part of a record's detail; empty without a value.
+fn field(name: &str, value: &str) -> String {
+    if value.is_empty() { String::new() } else { format!(" {name}={value}") }
 }
 
 /// The names of the known roles among `roles`, each once.

@@ -5,11 +5,13 @@ use common::error::Kind;
 use common::time::ClusterTime;
 use proto::error::ErrorCode;
 use proto::machines::v1::InviteRequest;
+use proto::names::v1::ServerKind;
 use proto::names_log::v1 as log;
 use raft_server::row::{self, Encoded, FromRow, TableRow};
 use rusqlite::{Connection, Params};
 
 use super::core::admission::numbered_name;
+use super::sites::{self, describe};
 use crate::core::refusal::Refusal;
 use crate::model::access::expiry::DualTime;
 use crate::model::error::ApplyError;
@@ -53,11 +55,22 @@ impl Invitation {
         let deadline = DualTime { cluster: self.expires, wall_millis: self.expires_wall_millis };
         DualTime { cluster: now, wall_millis }.millis_until(deadline)
     }
+
+    pub(super) fn check_expiry(&self, now: ClusterTime, wall_millis: u64) -> Result<(), Refusal> {
+        if self.millis_left(now, wall_millis) > 0 {
+            return Ok(());
+        }
+        Err(bad_token(if self.is_withdrawn() { "was withdrawn" } else { "has expired" }))
+    }
 }
 
 impl Machine {
     pub(super) fn report(&self) -> log::MachineReport {
         self.record.0.report.clone().unwrap_or_default()
+    }
+
+    pub(super) fn has_role(&self, role: ServerKind) -> bool {
+        self.record.0.roles.contains(&role.into())
     }
 
     pub(super) fn gateway_name(&self) -> String {
@@ -99,6 +112,10 @@ pub(super) fn invitation(tables: &Connection, digest: &[u8]) -> rusqlite::Result
     Ok(select(tables, "SELECT * FROM invitations WHERE secret_digest = ?1", [digest])?.pop())
 }
 
+pub(super) fn require_invitation(tables: &Connection, digest: &[u8]) -> Result<Invitation, ApplyError> {
+    Ok(invitation(tables, digest)?.ok_or_else(|| bad_token("is wrong: the installation has no such invitation"))?)
+}
+
 pub(super) fn invitations(tables: &Connection) -> rusqlite::Result<Vec<Invitation>> {
     select(tables, "SELECT * FROM invitations ORDER BY expires_millis, secret_digest", [])
 }
@@ -117,6 +134,13 @@ pub(super) fn by_id(tables: &Connection, id: &str) -> rusqlite::Result<Option<Ma
 
 pub(super) fn by_name(tables: &Connection, name: &str) -> rusqlite::Result<Option<Machine>> {
     Ok(select(tables, "SELECT * FROM machines WHERE name = ?1 COLLATE NOCASE", [name])?.pop())
+}
+
+pub(super) fn require_machine(tables: &Connection, name: &str) -> Result<Machine, ApplyError> {
+    Ok(by_name(tables, name)?.ok_or_else(|| {
+        Refusal::new(Kind::NotFound, ErrorCode::NotFound, format!("there is no machine '{name}'"))
+            .hint("`dbfs status --json` lists the machines")
+    })?)
 }
 
 pub(super) fn is_revoked(tables: &Connection, key: &[u8]) -> rusqlite::Result<bool> {
@@ -161,6 +185,8 @@ pub(super) struct JoinPlan {
     pub(super) machine: Machine,
     /// The machine has already joined with this token.
     pub(super) is_retry: bool,
+    /// The machine founds its cluster, and gives it the site with which it was started.
+    pub(super) gives_site: bool,
 }
 
 /// Checks the invitation of `join`, and changes nothing.
@@ -171,22 +197,23 @@ pub(super) fn plan_join(
     wall_millis: u64,
 ) -> Result<JoinPlan, ApplyError> {
     let proof = join.proof.clone().unwrap_or_default();
-    let invitation = invitation(tables, &join.invitation_digest)?;
-    let invitation = invitation.ok_or_else(|| bad_token("is wrong: the installation has no such invitation"))?;
+    let invitation = require_invitation(tables, &join.invitation_digest)?;
     let known = by_id(tables, &proof.id)?;
     if let Some(user) = &invitation.used_by {
         let same = known.filter(|known| known.id == *user && known.secret_digest == proof.secret_digest);
-        return Ok(JoinPlan { machine: same.ok_or_else(|| bad_token("was already used"))?, is_retry: true });
+        let machine = same.ok_or_else(|| bad_token("was already used"))?;
+        return Ok(JoinPlan { machine, is_retry: true, gives_site: false });
     }
-    if invitation.millis_left(now, wall_millis) == 0 {
-        return Err(bad_token(if invitation.is_withdrawn() { "was withdrawn" } else { "has expired" }).into());
-    }
-    let InviteRequest { roles, cluster, .. } = invitation.terms.0;
-    let keys = known.as_ref().map(|known| known.record.0.keys.clone()).unwrap_or_default();
-    match known.map(|known| known.record.0.cluster) {
-        Some(own) if own != cluster => {
-            let refusal = bad_token(&format!("is for cluster {cluster}, but this machine belongs to cluster {own}"));
-            return Err(refusal.hint(format!("run `dbfs invite --cluster {own}`")).into());
+    invitation.check_expiry(now, wall_millis)?;
+    let InviteRequest { roles, cluster, site, .. } = invitation.terms.0;
+    let earlier = known.map(|known| known.record.0);
+    match earlier.as_ref().map(|earlier| &earlier.cluster) {
+        Some(own) if *own != cluster => {
+            let invited = describe("cluster", &cluster);
+            let refusal =
+                bad_token(&format!("is for {invited}, but this machine belongs to {}", describe("cluster", own)));
+            let flags = if own.is_empty() { "--roles supernode".to_owned() } else { format!("--cluster {own}") };
+            return Err(refusal.hint(format!("run `dbfs invite {flags}`")).into());
         }
         None if row::one::<u64>(tables, "SELECT count(*) FROM machines", [])? >= MACHINES_MAX => {
             let message = format!("the installation already has the maximum of {MACHINES_MAX} machines");
@@ -197,19 +224,23 @@ pub(super) fn plan_join(
         _ => {}
     }
     let report = log::MachineReport { address: join.address.clone(), hosts: join.hosts.clone(), ..Default::default() };
-    let record = log::MachineRecord {
+    let mut record = log::MachineRecord {
         roles,
         cluster,
         granted_hosts: join.hosts.clone(),
         report: Some(report),
         login: None,
-        keys,
+        ..earlier.unwrap_or_default()
     };
+    if record.cluster.is_empty() && !site.is_empty() {
+        record.site = site;
+    }
+    let gives_site = sites::adopt(tables, &mut record, &join.site)?;
     let machine = Machine {
         id: proof.id,
         name: choose_name(tables, join)?,
         secret_digest: proof.secret_digest.to_vec(),
         record: Encoded(record),
     };
-    Ok(JoinPlan { machine, is_retry: false })
+    Ok(JoinPlan { machine, is_retry: false, gives_site })
 }

@@ -1,5 +1,7 @@
 //! The expiry and the limit of invitations, on the state machine alone.
 
+mod sites_and_roles;
+
 use proto::machines::v1::InviteRequest;
 use proto::names::v1::ServerKind;
 use proto::names_log::v1 as log;
@@ -26,7 +28,13 @@ fn with_authority() -> TestGroup {
 fn invite(number: u32, expires_in_millis: u64) -> Change {
     let secret_digest = number.to_be_bytes().repeat(8).into();
     let roles = vec![ServerKind::Node.into()];
-    Change::Invite(InviteRequest { secret_digest, expires_in_millis, roles, cluster: "alpha".to_owned() })
+    Change::Invite(InviteRequest {
+        secret_digest,
+        expires_in_millis,
+        roles,
+        cluster: "alpha".to_owned(),
+        ..Default::default()
+    })
 }
 
 fn join(number: u32) -> Change {

@@ -372,6 +372,10 @@ impl Contract {
         dbfs_tests::until("the server", || self.run(&["server", "--check"]).code == 0);
         self.check_success("server", &["server", "--check"]);
         self.check_success("config set", &["config", "set", "log.filter", "warn", "--profile=server"]);
+        let status = self.run(&["status", "--profile=server"]).json();
+        let host = status["machines"][0]["name"].as_str().unwrap();
+        let set = ["node", "set", "--host", host, "--roles", "supernode,chunkserver,gateway", "--profile=server"];
+        self.check_success("node set", &set);
         let id = self.run(&["invite", "--profile=server"]).json()["id"].as_str().unwrap().to_owned();
         self.check_success("invite --withdraw", &["invite", "--withdraw", &id, "--profile=server"]);
         drop(server);

@@ -294,6 +294,11 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         "replication.v1.Replication/LinkClusters" => {
             ask!(ReplicationClient.link_clusters(replication::LinkClustersRequest::default()))
         }
+        "replication.v1.Replication/SetClusterSite" => {
+            let request =
+                replication::SetClusterSiteRequest { cluster: "alpha".to_owned(), dry_run: true, ..Default::default() };
+            ask!(ReplicationClient.set_cluster_site(request))
+        }
         "replication.v1.Replication/GetReplication" => {
             ask!(ReplicationClient.get_replication(replication::GetReplicationRequest {}))
         }

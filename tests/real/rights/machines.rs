@@ -22,6 +22,7 @@ pub(crate) async fn call(caller: &Caller, to: Channel, method: &str) -> Result<(
         "GetAuthority" => ask!(get_authority(wire::GetAuthorityRequest { with_keys: true })),
         "Invite" => ask!(invite(wire::InviteRequest::default())),
         "RemoveMachine" => ask!(remove_machine(wire::RemoveMachineRequest::default())),
+        "SetMachine" => ask!(set_machine(wire::SetMachineRequest::default())),
         "ListInvitations" => ask!(list_invitations(wire::ListInvitationsRequest {})),
         "WithdrawInvitation" => ask!(withdraw_invitation(wire::WithdrawInvitationRequest { id: "0".repeat(8) })),
         "GetSettings" => ask!(get_settings(wire::GetSettingsRequest {})),

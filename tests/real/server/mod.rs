@@ -5,6 +5,7 @@ mod machine;
 mod addresses;
 mod certificates;
 mod disks;
+mod founding;
 mod growth;
 mod identity;
 mod joining;

@@ -1,11 +1,14 @@
-//! `dbfs cluster`: links and removes clusters, and changes the voters and the leader of a cluster or of the supernodes.
+//! `dbfs cluster`: places, links and removes clusters, and changes the voters and the leader of a cluster or of the
+//! supernodes.
 
 use client::names::{NodeOrder, Replication, VotePolicy};
 use proto::error::ErrorCode;
+use serde_json::json;
 
 use crate::commands::cluster_links::{self, LinkArgs};
 use crate::commands::cluster_removal::{self, DrainArgs, RetireArgs};
 use crate::commands::node::target;
+use crate::commands::preflight::print_planned;
 use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::failure::Failure;
@@ -13,6 +16,8 @@ use crate::output::failure::Failure;
 /// The subcommands that connect to the installation.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum Verb {
+    /// Sets the site of a cluster (admin). Files move if their bucket's place requires it
+    Set(SetArgs),
     /// Makes two clusters neighbours in the search for a file's nearest copy (admin). Once a link exists, only linked
     /// clusters are neighbours
     Link(LinkArgs),
@@ -42,6 +47,18 @@ pub enum Verb {
 }
 
 #[derive(Clone, Debug, clap::Args)]
+pub struct SetArgs {
+    /// The cluster's name
+    name: String,
+    /// The name for all clusters that fail together and are near each other, or `none`
+    #[arg(long, value_name = "SITE|none", value_parser = common::site::parse_or_none)]
+    site: String,
+    /// Print what would be done
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+}
+
+#[derive(Clone, Debug, clap::Args)]
 pub struct MemberArgs {
     /// The cluster's name, or `supernodes`
     group: String,
@@ -54,6 +71,7 @@ pub struct MemberArgs {
 
 pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
     match verb {
+        Verb::Set(args) => set(context, args).await,
         Verb::Link(args) => cluster_links::change(context, args, true).await,
         Verb::Unlink(args) => cluster_links::change(context, args, false).await,
         Verb::Links => cluster_links::list(context).await,
@@ -72,6 +90,18 @@ pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
             found.execute(context, &connection, NodeOrder::Lead, dry_run, "the leader").await
         }
     }
+}
+
+async fn set(context: &Context, args: SetArgs) -> Result<(), Failure> {
+    // Cluster names are lower case.
+    let name = args.name.to_ascii_lowercase();
+    let client = context.connection(None).await?.client;
+    client.clusters().set_site(&name, &args.site, args.dry_run).await?;
+    let site = if args.site.is_empty() { "no site".to_owned() } else { format!("the site {}", args.site) };
+    if args.dry_run {
+        return print_planned(&context.console, &name, &format!("give cluster {name} {site}"));
+    }
+    context.console.answer(&json!({ "cluster": name, "site": args.site }), || format!("cluster {name} has {site}"))
 }
 
 async fn send_node_order(context: &Context, member: MemberArgs, order: NodeOrder, done: &str) -> Result<(), Failure> {

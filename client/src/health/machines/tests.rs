@@ -112,3 +112,14 @@ fn machine_may_be_switched_off_only_if_all_its_servers_are_drained() {
     report.clusters[0].nodes[3].state = NodeState::Drained;
     assert_one_problem(&report, Health::Healthy, "machine d is drained");
 }
+
+#[test]
+fn too_few_machines_with_the_supernode_role_name_the_command() {
+    let mut report = report("a1 b1 c1", 3);
+    report.names.members.truncate(1);
+    report.names.voters_wanted = 1;
+    for machine in &mut report.machines[1..] {
+        machine.roles.remove(0);
+    }
+    assert_one_problem(&report, Health::Healthy, "`dbfs node set --host b --roles supernode,chunkserver,gateway`");
+}

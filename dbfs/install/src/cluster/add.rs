@@ -10,8 +10,7 @@ use cli::context::Context;
 use cli::output::failure::Failure;
 use client::health::members;
 use client::names::Report;
-use common::tls::{Role, is_cluster_name};
-use proto::SUPERNODES;
+use common::tls::Role;
 use proto::error::ErrorCode;
 use role::config::Config;
 use serde_json::json;
@@ -62,7 +61,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "HOW", requires = "host", hide_possible_values = true)]
     durability: Option<Durability>,
     /// The cluster's location. Replication prefers clusters in different sites
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = common::site::parse)]
     site: Option<String>,
     /// The directory of the installation's CA, to issue the identities
     #[arg(long, value_name = "DIR", env = "DBFS_CA_DIR")]
@@ -82,9 +81,8 @@ struct AddedCluster {
 }
 
 pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    if !is_cluster_name(&args.name) || args.name == SUPERNODES {
-        return Err(Failure::usage(format!("'{}' is not a valid cluster name", args.name.escape_debug()))
-            .hint("use 1 to 63 lower-case letters, digits and inner hyphens, but not the name `supernodes`"));
+    if let Err(rule) = common::site::check_name(&args.name) {
+        return Err(Failure::usage(format!("'{}' is not a valid cluster name", args.name.escape_debug())).hint(rule));
     }
     let added =
         if args.host.is_empty() { add_local(context, &args).await? } else { add_on_hosts(context, &args).await? };

@@ -8,7 +8,7 @@ use cli::context::Context;
 use cli::output::failure::Failure;
 use cli::run_interruptible;
 
-/// Adds, links, drains and retires clusters, and changes Raft voters and leaders.
+/// Adds, links, drains and retires clusters, and changes their sites, Raft voters and leaders.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
     #[command(subcommand)]

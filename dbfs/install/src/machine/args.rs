@@ -44,7 +44,8 @@ pub struct Args {
     /// Join the installation of this machine
     #[arg(long, value_name = "HOST[:PORT]")]
     pub(super) join: Option<String>,
-    /// The file with the token from `dbfs invite`, or - for stdin. Default: $DBFS_JOIN_TOKEN
+    /// The file with the token from `dbfs invite`, or - for stdin. A new token adds its roles.
+    /// Default: $DBFS_JOIN_TOKEN
     #[arg(long, value_name = "FILE", requires = "join")]
     token_file: Option<PathBuf>,
     /// Serve the console and S3 without TLS. --plain-http=false turns TLS on again
@@ -57,6 +58,9 @@ pub struct Args {
     /// The rack or room of this machine
     #[arg(long, value_name = "ZONE")]
     zone: Option<String>,
+    /// The site of the cluster that this machine founds, or of a machine without a cluster
+    #[arg(long, value_name = "SITE", value_parser = common::site::parse)]
+    site: Option<String>,
     /// Move all ports, so that they begin at this one (default 7001)
     #[arg(long, value_name = "PORT")]
     #[arg(value_parser = clap::value_parser!(u16).range(1024..=i64::from(u16::MAX - RANGE)))]
@@ -134,12 +138,28 @@ impl Args {
         if let Some(zone) = &self.zone {
             record.zone.clone_from(zone);
         }
+        if let Some(site) = self.site.as_ref().filter(|_| record.processes.is_empty() || record.is_founding) {
+            record.site.clone_from(site);
+        }
         if let Some(file) = &self.config {
             record.config = Some(absolute(file)?);
         }
         record.ports = self.first_port.map_or(record.ports, Ports);
         record.plain_http = self.plain_http.unwrap_or(record.plain_http);
         Ok(())
+    }
+
+    /// The warning for a `--site` that the machine of `record` does not have. It is no error, because the flags of the
+    /// first start must still work after an administrator has changed the site.
+    pub(super) fn site_warning(&self, record: &Record) -> Option<String> {
+        let site = self.site.as_ref().filter(|site| !site.eq_ignore_ascii_case(&record.site))?;
+        let own = if record.site.is_empty() { "no site".to_owned() } else { format!("the site {}", record.site) };
+        let command = match record.cluster.as_str() {
+            "" => format!("node set --host {}", record.name),
+            cluster => format!("cluster set {cluster}"),
+        };
+        let remedy = format!("`dbfs {command} --site {site}` changes that");
+        Some(format!("--site works only at the first start, and this machine has {own}; {remedy}"))
     }
 
     /// The flags that describe the machine, for another process.
@@ -159,6 +179,7 @@ impl Args {
             ("join", self.join.clone()),
             ("name", self.name.clone()),
             ("zone", self.zone.clone()),
+            ("site", self.site.clone()),
             ("plain-http", self.plain_http.map(|value| value.to_string())),
             ("first-port", self.first_port.map(|value| value.to_string())),
         ] {

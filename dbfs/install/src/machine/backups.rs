@@ -1,6 +1,7 @@
 //! Keeps a recent backup on every machine with a supernode. The leader writes its scheduled backups only to its own
 //! data directory, so without these, the loss of that machine would also take the backups.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cli::context::Context;
@@ -28,9 +29,9 @@ pub(super) struct Backups {
     attempt: Option<JoinHandle<Result<(), Failure>>>,
     next_attempt: Instant,
     failures: u32,
-    /// The machines in the latest status.
-    machines: Vec<String>,
-    /// A machine has joined or left since the latest backup. A restore would undo that.
+    /// The roles of the machines in the latest status, by name.
+    machines: BTreeMap<String, Vec<ServerRole>>,
+    /// A machine has joined, left or changed its roles since the latest backup. A restore would undo that.
     is_outdated: bool,
     pub(super) problem: Option<String>,
 }
@@ -47,7 +48,7 @@ impl Backups {
             self.next_attempt = now + (CHECK_PERIOD * self.failures.max(1)).min(RETRY_PAUSE_MAX);
             self.problem = failure.map(|failure| format!("cannot write a backup on this machine: {}", failure.message));
         }
-        let machines = Vec::from_iter(status.machines.iter().map(|machine| machine.name.clone()));
+        let machines = BTreeMap::from_iter(status.machines.iter().map(|it| (it.name.clone(), it.roles.clone())));
         self.is_outdated |= !self.machines.is_empty() && self.machines != machines;
         self.machines = machines;
         // While a rebuild is unconfirmed, the operator may still want another of the existing backups.

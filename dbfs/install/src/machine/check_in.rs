@@ -82,10 +82,11 @@ impl Session {
             Box::pin(founding::complete(context, &client, data, settings, record, &request)).await?;
             outcome.has_founded = true;
         }
-        let mut reply = client.machines().check_in(report, Some(configuration)).await?;
+        let mut reply = Box::pin(check_in(&client, report, configuration)).await?;
+        let may_log_in = reply.membership.roles.contains(&ServerRole::Supernode);
         outcome.shared = reply.shared.take();
         outcome.reply = Some(reply);
-        if !record.roles.contains(&ServerRole::Supernode) {
+        if !may_log_in {
             return Ok(());
         }
         self.log_in(context, &client, machine).await?;
@@ -135,5 +136,16 @@ impl Session {
             self.saved_profile = Some(current);
         }
         Ok(())
+    }
+}
+
+/// A request for the certificate of a role that the machine has lost is denied. It then asks only for its roles.
+async fn check_in(client: &Client, report: &CheckIn, configuration: Configuration) -> Result<CheckedIn, client::Error> {
+    match client.machines().check_in(report, Some(configuration.clone())).await {
+        Err(error) if error.error_code() == ErrorCode::Denied => {
+            let report = CheckIn { certificates: Vec::new(), ..report.clone() };
+            client.machines().check_in(&report, Some(configuration)).await
+        }
+        result => result,
     }
 }

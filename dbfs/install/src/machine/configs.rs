@@ -62,7 +62,7 @@ impl Settings {
         // The file leaves out default values, and the process would derive those keys.
         let explicit = hardware::assignments(&self.base, role, |key| self.is_set(key));
         flags.extend(explicit.iter().map(|assignment| format!("--set={assignment}")));
-        if record.is_founding && role != ServerRole::Gateway && record.of_role(role).next() == Some(process) {
+        if record.founds_with(process) {
             flags.push("--found".to_owned());
         }
         if record.metadata_disk_of(process).is_some() {
@@ -110,7 +110,8 @@ impl Settings {
         own.advertise.control = record.endpoint(ports.node_control(process.slot));
         own.advertise.data = record.endpoint(ports.node_data(process.slot));
         own.join = record.nodes();
-        own.join.retain(|address| *address != own.advertise.control);
+        // A founder waits for every address in `join`, and no other node runs until the cluster has registered.
+        own.join.retain(|address| *address != own.advertise.control && !record.awaits_cluster);
         own.supernodes = record.supernodes();
         own.durability = chunkserver::config::Durability::Automatic;
         if !own.cache.directory.as_os_str().is_empty() {

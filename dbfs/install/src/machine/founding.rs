@@ -11,7 +11,7 @@ use cli::output::failure::Failure;
 use client::Client;
 use client::access::KeyCredentials;
 use client::buckets::{BucketConfig, ConfigureMode};
-use client::machines::JoinRequest;
+use client::machines::{InvitationTerms, JoinRequest};
 use common::text::Secret;
 use common::tls::Authority;
 use proto::error::ErrorCode;
@@ -114,12 +114,21 @@ pub(super) async fn complete(
     if report.clusters.iter().all(|cluster| cluster.leader.is_none()) {
         return Err(Failure::of(ErrorCode::Start, format!("the cluster {} has no leader yet", record.cluster)));
     }
+    if !record.site.is_empty() {
+        client.clusters().set_site(&record.cluster, &record.site, false).await?;
+    }
     let file = data.home.ca().join("ca.key");
     let keys = text_file::read(&file)?;
     client.machines().set_authority(&record.ca_pem, &keys).await?;
     // The supernodes would refuse a second join, because the machine is running.
     if report.machines.iter().all(|machine| machine.name != record.name) {
-        let invitation = client.machines().invite(OWN_INVITATION_LIFETIME, &record.roles, &record.cluster).await?;
+        let terms = InvitationTerms {
+            expires_in: OWN_INVITATION_LIFETIME,
+            roles: record.roles.clone(),
+            cluster: record.cluster.clone(),
+            ..InvitationTerms::default()
+        };
+        let invitation = client.machines().invite(&terms).await?;
         client.machines().join(&invitation.token, request).await?;
     }
     for bucket in FirstStart::read(data).buckets {

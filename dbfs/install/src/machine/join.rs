@@ -80,6 +80,11 @@ pub(super) fn digest_of(token: &JoinToken) -> String {
     blake3::hash(token.to_string().as_bytes()).to_hex().to_string()
 }
 
+pub(super) fn has_used(record: &Record, token: &JoinToken) -> bool {
+    let digest = digest_of(token);
+    digest == record.token_digest || record.other_token_digests.contains(&digest)
+}
+
 pub(super) fn request(record: &Record, settings: &Settings, key: &MachineKey) -> JoinRequest {
     JoinRequest {
         key: key.clone(),
@@ -87,6 +92,7 @@ pub(super) fn request(record: &Record, settings: &Settings, key: &MachineKey) ->
         address: record.address.clone(),
         hosts: settings.hosts(record),
         disks: record.disks.iter().filter(|disk| disk.purpose != Purpose::Metadata).count() as u32,
+        site: String::new(),
         check_only: false,
         ports: Vec::new(),
     }
@@ -146,7 +152,7 @@ pub(super) struct Inviter {
     /// The address of the supernode that answered.
     pub(super) supernode: String,
     ca_pem: String,
-    token: JoinToken,
+    pub(super) token: JoinToken,
 }
 
 impl Inviter {
@@ -229,7 +235,6 @@ impl Inviter {
 
     fn adopt(&self, record: &mut Record, membership: &Membership) {
         record.name.clone_from(&membership.name);
-        record.roles.clone_from(&membership.roles);
         record.cluster.clone_from(&membership.cluster);
         record.token_digest = digest_of(&self.token);
         record.follow(membership);

@@ -19,6 +19,7 @@ mod settings;
 pub mod args;
 mod founding;
 mod join;
+mod later_token;
 mod setup;
 
 mod backups;
@@ -26,6 +27,7 @@ mod check_in;
 mod children;
 pub mod hold;
 mod inspection;
+mod new_cluster;
 mod profile;
 mod reconfigure;
 mod retire;

@@ -1,12 +1,13 @@
 //! The record of a machine (`server.json`): its remembered flags, its disks and its processes.
 //!
 //! The data directory and every disk have a copy, so that the machine starts after the loss of any of them. The copy
-//! with the highest revision is the current one. The record contains no secret.
+//! with the highest revision is the current one. The record contains no secret. Later fields are left out while they
+//! have their defaults, so that earlier releases refuse only the record of a machine that needs them.
 
 use std::path::{Path, PathBuf};
 
 use cli::output::failure::Failure;
-use client::machines::{Membership, ServerRole};
+use client::machines::{Dismissals, Membership, Peer, ServerRole};
 use proto::error::ErrorCode;
 use serde::{Deserialize, Serialize};
 
@@ -25,12 +26,25 @@ pub(super) struct Record {
     pub(super) id: String,
     pub(super) name: String,
     pub(super) zone: String,
+    /// Empty for a machine without a cluster.
     pub(super) cluster: String,
-    /// The roles that the machine's invitation granted.
+    /// Whether the machine has not seen its cluster register yet. Only the founder's first node may then run.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) awaits_cluster: bool,
+    /// The value of `--site` until the machine has joined, and then a copy of what the supernodes have stored.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) site: String,
+    /// A copy of the roles that the supernodes have stored.
     pub(super) roles: Vec<ServerRole>,
+    /// The losses of roles whose processes the machine has deleted.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) dismissals: Dismissals,
     /// The digest of the token with which the machine joined; empty on the first machine.
     pub(super) token_digest: String,
-    /// Whether the machine still has to create the installation. Only then do processes start with `--found`.
+    /// The digests of the other tokens that the machine has used.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) other_token_digests: Vec<String>,
+    /// Whether the machine still has to create the installation.
     pub(super) is_founding: bool,
     /// The host name or IP address at which others reach the machine.
     pub(super) address: String,
@@ -63,8 +77,7 @@ pub(super) struct Disk {
     pub(super) label: String,
     /// Whether `dbfs node disk remove` has begun.
     pub(super) is_leaving: bool,
-    /// Left out by default, so that earlier releases refuse only the record of a machine with a metadata disk.
-    #[serde(default, skip_serializing_if = "Purpose::is_default")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(super) purpose: Purpose,
 }
 
@@ -81,10 +94,8 @@ pub(super) enum Purpose {
     Metadata,
 }
 
-impl Purpose {
-    fn is_default(&self) -> bool {
-        *self == Self::default()
-    }
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl Disk {
@@ -218,18 +229,52 @@ impl Record {
         without_duplicates(own.map(|port| self.endpoint(port)).chain(self.other_nodes.clone()))
     }
 
-    /// Takes over the CA and the addresses of the other machines' servers.
+    /// Whether `process` starts with `--found`.
+    pub(super) fn founds_with(&self, process: &Process) -> bool {
+        let is_due = match process.role {
+            ServerRole::Supernode => self.is_founding,
+            ServerRole::Chunkserver => self.is_founding || self.awaits_cluster,
+            ServerRole::Gateway => false,
+        };
+        is_due && self.of_role(process.role).next() == Some(process)
+    }
+
+    /// The names of the processes whose role an administrator has taken away, even if it was granted again since.
+    pub(super) fn dismissed(&self, membership: &Membership) -> Vec<String> {
+        let is_dismissed = |process: &&Process| match process.role {
+            ServerRole::Supernode => membership.dismissals.supernodes > self.dismissals.supernodes,
+            ServerRole::Gateway => membership.dismissals.gateways > self.dismissals.gateways,
+            ServerRole::Chunkserver => false,
+        };
+        self.processes.iter().filter(is_dismissed).map(|process| process.name.clone()).collect()
+    }
+
+    /// Takes over the roles, the site, the CA and the addresses of the other machines' servers.
     pub(super) fn follow(&mut self, membership: &Membership) {
         self.ca_pem.clone_from(&membership.ca_pem);
+        self.roles.clone_from(&membership.roles);
+        self.site.clone_from(&membership.site);
+        if self.cluster.is_empty() {
+            self.cluster.clone_from(&membership.cluster);
+        }
+        // A machine that has seen its cluster never waits or founds again, even if an older backup is restored.
+        let is_new = self.awaits_cluster || self.of_role(ServerRole::Chunkserver).next().is_none();
+        let has_nodes = membership.peers.iter().any(|peer| peer.role == ServerRole::Chunkserver);
+        let is_unfounded = membership.awaits_cluster || !has_nodes;
+        self.awaits_cluster = is_new && is_unfounded && self.roles.contains(&ServerRole::Chunkserver);
+        let own_nodes = self.of_role(ServerRole::Chunkserver).map(|it| self.endpoint(self.ports.node_control(it.slot)));
+        let own_nodes = Vec::from_iter(own_nodes);
+        let is_own = |peer: &Peer| peer.host == self.name || peer.host.is_empty() && own_nodes.contains(&peer.control);
         for (role, known) in
             [(ServerRole::Supernode, &mut self.other_supernodes), (ServerRole::Chunkserver, &mut self.other_nodes)]
         {
             let peers = || membership.peers.iter().filter(|peer| peer.role == role);
-            // A new supernode leader knows the hosts of the nodes only after their cluster's next heartbeat.
-            if peers().all(|peer| peer.host.is_empty()) {
+            // A new supernode leader knows the hosts of the nodes only after their cluster's next heartbeat. New
+            // nodes need the addresses even so, because the cluster may be down.
+            if peers().all(|peer| peer.host.is_empty()) && !(is_new && role == ServerRole::Chunkserver) {
                 continue;
             }
-            let others = without_duplicates(peers().filter(|it| it.host != self.name).map(|it| it.control.clone()));
+            let others = without_duplicates(peers().filter(|it| !is_own(it)).map(|it| it.control.clone()));
             if others.len() != known.len() || others.iter().any(|address| !known.contains(address)) {
                 *known = others;
             }
@@ -273,6 +318,41 @@ mod tests {
         let written = Record::parse(FORMAT_1.as_bytes()).unwrap().to_bytes().unwrap();
         let parse = |bytes: &[u8]| serde_json::from_slice::<serde_json::Value>(bytes).unwrap();
         assert_eq!(parse(&written), parse(FORMAT_1.as_bytes()));
+    }
+
+    fn membership(nodes: &[&str]) -> Membership {
+        let peer = |control: &&str| Peer { control: (*control).to_owned(), ..Peer::default() };
+        Membership {
+            roles: ServerRole::ALL.into(),
+            awaits_cluster: nodes.is_empty(),
+            peers: nodes.iter().map(peer).collect(),
+            ..Membership::default()
+        }
+    }
+
+    #[test]
+    fn machine_waits_until_it_has_seen_its_cluster_and_never_again() {
+        let mut record = Record::parse(FORMAT_1.as_bytes()).unwrap();
+        let processes = std::mem::take(&mut record.processes);
+        record.follow(&membership(&[]));
+        record.processes = processes;
+        record.follow(&membership(&[]));
+        assert!(record.founds_with(&record.processes[0]));
+        record.follow(&membership(&["[fd00::1]:7105", "m3:7101"]));
+        assert_eq!(record.other_nodes, ["m3:7101"]);
+        record.follow(&membership(&[]));
+        assert!(!record.awaits_cluster && !record.founds_with(&record.processes[0]));
+    }
+
+    #[test]
+    fn only_a_dismissal_deletes_a_process() {
+        let mut record = Record::parse(FORMAT_1.as_bytes()).unwrap();
+        record.processes[0].role = ServerRole::Supernode;
+        assert!(record.dismissed(&Membership::default()).is_empty(), "a restored backup may lack the role");
+        let regained = Membership { dismissals: Dismissals { supernodes: 1, gateways: 0 }, ..membership(&[]) };
+        assert_eq!(record.dismissed(&regained), ["m1-disk-1"]);
+        record.dismissals = regained.dismissals;
+        assert!(record.dismissed(&regained).is_empty());
     }
 
     #[test]

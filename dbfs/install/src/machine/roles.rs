@@ -2,6 +2,7 @@
 //!
 //! A Raft group survives the loss of a disk only with three voters on three disks. While other machines cannot provide
 //! them, a machine with several disks runs the missing members itself. Its data directory serves as the third disk.
+//! A machine without a cluster is there to add one vote, so it runs one supernode.
 
 use std::path::Path;
 
@@ -14,17 +15,23 @@ pub(super) const VOTERS: usize = 3;
 
 /// Adds the processes that the machine lacks.
 pub(super) fn add_missing(record: &mut Record, data_dir: &Path) {
+    add_missing_beside(record, data_dir, record.other_supernodes.len());
+}
+
+/// Like [`add_missing`], but relies on only `other_supernodes` of the supernodes on other machines.
+pub(super) fn add_missing_beside(record: &mut Record, data_dir: &Path, other_supernodes: usize) {
     let staying = || record.disks.iter().filter(|disk| !disk.is_leaving);
     let disks: Vec<u16> = staying().filter(|disk| disk.purpose != Purpose::Metadata).map(|disk| disk.number).collect();
     let is_data_dir_separate = staying().all(|disk| !data_dir.starts_with(&disk.path));
-    let needs_arbiter = disks.len() == 2 && is_data_dir_separate && record.other_nodes.is_empty();
+    let needs_arbiter =
+        disks.len() == 2 && is_data_dir_separate && record.other_nodes.is_empty() && !record.awaits_cluster;
     let mut locations: Vec<Option<u16>> = staying().map(|disk| Some(disk.number)).collect();
     if locations.len() == 2 && is_data_dir_separate {
         locations.push(None);
     }
 
-    let missing = VOTERS.saturating_sub(record.other_supernodes.len());
-    let wanted = if locations.len() >= missing { missing.max(1) } else { 1 };
+    let missing = VOTERS.saturating_sub(other_supernodes);
+    let wanted = if locations.len() >= missing && !record.cluster.is_empty() { missing.max(1) } else { 1 };
     for &location in &locations {
         if record.of_role(ServerRole::Supernode).filter(|process| !record.is_leaving(process)).count() < wanted {
             add(record, ServerRole::Supernode, location, &format!("supernode-{}", location.unwrap_or(0)));
@@ -64,6 +71,7 @@ mod tests {
         };
         let mut record = Record::new();
         record.name = "m".to_owned();
+        record.cluster = "alpha".to_owned();
         record.roles = vec![ServerRole::Supernode, ServerRole::Chunkserver, ServerRole::Gateway];
         record.disks = (1..=disks).map(disk).collect();
         record.other_supernodes = vec![String::new(); others];
@@ -109,6 +117,22 @@ mod tests {
         let mut record = machine(2, 5);
         record.roles = vec![ServerRole::Chunkserver];
         assert_eq!(plan(&mut record, "/data"), "disk-1 disk-2");
+    }
+
+    #[test]
+    fn machine_without_a_cluster_runs_one_supernode() {
+        let mut record = machine(3, 1);
+        record.cluster.clear();
+        record.roles = vec![ServerRole::Supernode];
+        assert_eq!(plan(&mut record, "/data"), "supernode-1");
+    }
+
+    #[test]
+    fn lost_supernodes_of_other_machines_get_successors() {
+        let mut record = machine(2, 2);
+        let before = plan(&mut record, "/data");
+        add_missing_beside(&mut record, Path::new("/data"), 1);
+        assert_eq!(plan(&mut record, "/data"), format!("{before} supernode-2"));
     }
 
     #[test]

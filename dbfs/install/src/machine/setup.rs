@@ -12,7 +12,7 @@ use cli::context::Context;
 use cli::options::{SERVER_DATA, SERVICE_DATA_DIR};
 use cli::output::failure::{Exit, Failure};
 use cli::process::is_locked;
-use client::machines::{MachineKey, ServerRole};
+use client::machines::{JoinRequest, MachineKey, ServerRole};
 use proto::error::ErrorCode;
 
 use super::args::Args;
@@ -22,7 +22,7 @@ use super::join::{self, Inviter, Seed};
 use super::origin::{self, Finding, Source};
 use super::record::{self, Disk, Purpose, Record};
 use super::settings::{Kept, Settings};
-use super::{address, disks, roles};
+use super::{address, disks, later_token, roles};
 use crate::local::layout::cluster_name;
 
 /// The directory below which the manual mounts disks.
@@ -204,6 +204,7 @@ async fn join(context: &Context, machine: &mut Machine, inviter: &Inviter) -> Re
     machine.record.other_supernodes = vec![inviter.supernode.clone()];
     machine.record.address = address::current(&machine.record);
     let request = join::request(&machine.record, &machine.settings, &machine.key);
+    let request = JoinRequest { site: machine.record.site.clone(), ..request };
     let mut expected = machine.record.clone();
     inviter.check(context, &mut expected, request.clone()).await?;
     if !machine.settings.base.encryption.is_set() {
@@ -267,9 +268,15 @@ async fn resume(
         Box::pin(join::check_not_running(context, &report, &stored_record)).await?;
     }
     match seed {
-        Some(seed) => join_again(context, args, &mut machine, &seed, has_key).await?,
-        None if has_key => {}
-        None => return Err(lost_key()),
+        Some(seed) => Box::pin(join_again(context, args, &mut machine, &seed, has_key)).await?,
+        None if !has_key => return Err(lost_key()),
+        None if args.token(context).ok().flatten().is_some_and(|token| !join::has_used(&machine.record, &token)) => {
+            later_token::warn_unused(context, "DBFS_JOIN_TOKEN is set, but --join is missing");
+        }
+        None => {}
+    }
+    if let Some(warning) = args.site_warning(&machine.record) {
+        context.console.warn(&warning);
     }
     write_key(machine.data.path(), &machine.key)?;
     added.iter().try_for_each(disks::initialize)?;
@@ -287,8 +294,8 @@ fn lost_key() -> Failure {
         .hint("run `dbfs invite`, and start with --join and the new token; the disks keep their data")
 }
 
-/// Handles `--join` on a machine that has run before. The token is used only if the installation no longer knows the
-/// machine's key, so that the command of the first start also works for later ones.
+/// Handles `--join` on a machine that has run before. A token that it has used is skipped, so that the command of the
+/// first start also works for later ones. Another adds roles, or admits a machine whose key the installation lacks.
 async fn join_again(
     context: &Context,
     args: &Args,
@@ -300,8 +307,14 @@ async fn join_again(
     if record.other_supernodes.is_empty() && record.other_nodes.is_empty() && record.token_digest.is_empty() {
         return Err(other_installation());
     }
-    let token = if has_key { args.token(context).ok().flatten() } else { args.token(context)? };
-    let Some(token) = token.filter(|token| join::digest_of(token) != record.token_digest) else {
+    let token = match args.token(context) {
+        Err(failure) if has_key => {
+            later_token::warn_unused(context, &failure.message);
+            None
+        }
+        read => read?,
+    };
+    let Some(token) = token.filter(|token| !join::has_used(record, token)) else {
         seed.add_to(record);
         address::move_to(record, &address::current(record));
         return if has_key { Ok(()) } else { Err(lost_key()) };
@@ -311,21 +324,40 @@ async fn join_again(
     }
     let inviter = match Inviter::connect(context, seed, token).await {
         // The other machines may be waiting for this one.
-        Err(_) if has_key => return Ok(()),
+        Err(failure) if has_key => {
+            later_token::warn_unused(context, &failure.message);
+            return Ok(());
+        }
         connected => connected?,
     };
-    let request = join::request(record, &machine.settings, &machine.key);
-    let report = join::bare_report(record, &machine.settings, &machine.key);
-    let is_unknown = |error: client::Error| error.error_code() == ErrorCode::MachineUnknown;
-    if has_key && !inviter.client.machines().check_in(&report, None).await.is_err_and(is_unknown) {
-        return Ok(());
+    if has_key {
+        let report = join::bare_report(record, &machine.settings, &machine.key);
+        match inviter.client.machines().check_in(&report, None).await {
+            Ok(_) => {
+                later_token::add_roles(context, &inviter, &machine.key, record).await?;
+                roles::add_missing(record, machine.data.path());
+                return Ok(());
+            }
+            Err(error) if error.error_code() == ErrorCode::MachineUnknown => {}
+            Err(error) => {
+                later_token::warn_unused(context, &Failure::from(error).message);
+                return Ok(());
+            }
+        }
     }
+    replace_key(context, &inviter, machine).await
+}
+
+/// Joins a machine under its old id, and keeps its data.
+async fn replace_key(context: &Context, inviter: &Inviter, machine: &mut Machine) -> Result<(), Failure> {
+    let record = &mut machine.record;
+    let request = join::request(record, &machine.settings, &machine.key);
     let mut expected = record.clone();
     inviter.check(context, &mut expected, request.clone()).await?;
     if expected.cluster != record.cluster || record.roles.iter().any(|role| !expected.roles.contains(role)) {
-        let roles = Vec::from_iter(record.roles.iter().map(ToString::to_string)).join(",");
+        let cluster = if record.cluster.is_empty() { String::new() } else { format!(" --cluster {}", record.cluster) };
         return Err(Failure::of(ErrorCode::JoinToken, "the token does not grant the roles that this machine has")
-            .hint(format!("run `dbfs invite --roles {roles} --cluster {}`", record.cluster)));
+            .hint(format!("run `dbfs invite --roles {}{cluster}`", ServerRole::join(&record.roles))));
     }
     // If the machine was retired, its keys are revoked. Only a gateway can take another key and keep its place.
     for gateway in record.of_role(ServerRole::Gateway) {

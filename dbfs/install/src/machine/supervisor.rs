@@ -19,6 +19,7 @@ use super::check_in::{Outcome, Session};
 use super::children::Children;
 use super::founding::FirstStart;
 use super::inspection::{Inspector, Issued};
+use super::new_cluster::{self, NewCluster};
 use super::reconfigure::{Contact, Parts, Reconfiguration};
 use super::record::{Process, Record};
 use super::retire::Group;
@@ -37,6 +38,8 @@ const START_TIME_MAX: Duration = Duration::from_secs(30);
 const SILENCE_MAX: Duration = Duration::from_secs(20);
 /// The machine moves to another address only after this time, because a link may be down for a moment.
 const MOVE_DELAY: Duration = Duration::from_secs(10);
+/// Silent supernodes on other machines count as lost after this time, after which their group replaces a voter.
+const SUPERNODE_LOST_AFTER: Duration = Duration::from_secs(300);
 
 /// A finished exchange with the supernodes.
 struct Exchange {
@@ -64,6 +67,11 @@ struct Supervisor<'a> {
     latest_began: Instant,
     /// Since when the machine should have another address.
     moving_since: Option<Instant>,
+    /// Since when too few supernodes answer to fill the seats of the voters.
+    short_since: Option<Instant>,
+    new_cluster: NewCluster,
+    /// Why the machine's nodes wait for their cluster.
+    cluster_wait: Option<String>,
     reconfiguration: Reconfiguration,
     backups: Backups,
     /// The warnings that were printed and still hold.
@@ -88,6 +96,9 @@ pub(super) async fn run(context: &Context, machine: Machine) {
         latest: Outcome::default(),
         latest_began: clock.now(),
         moving_since: None,
+        short_since: None,
+        new_cluster: NewCluster::default(),
+        cluster_wait: None,
         reconfiguration: Reconfiguration::default(),
         backups: Backups::default(),
         warnings: BTreeSet::new(),
@@ -133,11 +144,7 @@ impl Supervisor<'_> {
         self.children.stop_unwanted(self.context, &self.machine, &self.inspector);
         self.advance_trial().await;
         let now = self.now();
-        // The gateway waits for the first buckets, and for a certificate with the current address.
-        let may_serve = self.checked_in_at.is_some() || !self.machine.record.is_founding && !self.is_starting();
-        for process in self.machine.record.processes.iter().filter(|it| may_serve || it.role != ServerRole::Gateway) {
-            self.children.start_if_due(&self.machine, &self.inspector, process, now);
-        }
+        self.start_processes(now);
         let is_in_a_hurry = self.is_starting() || self.reconfiguration.is_on_trial();
         if self.exchange.is_none() && (is_in_a_hurry || now.since(self.exchanged_at) >= CHECK_IN_PERIOD) {
             self.start_exchange();
@@ -148,6 +155,32 @@ impl Supervisor<'_> {
         warnings.extend(self.problems());
         warnings.difference(&self.warnings).for_each(|warning| self.context.console.warn(warning));
         self.warnings = warnings;
+    }
+
+    fn start_processes(&mut self, now: Instant) {
+        let record = &self.machine.record;
+        // The gateway waits for the first buckets, and for a certificate with the current address.
+        let may_serve = self.checked_in_at.is_some() || !record.is_founding && !self.is_starting();
+        let membership = self.latest.reply.as_ref().map(|reply| &reply.membership);
+        let contact = membership.map(|membership| Contact { began: self.latest_began, membership });
+        for process in record.processes.iter().filter(|it| may_serve || it.role != ServerRole::Gateway) {
+            if self.new_cluster.may_start(record, process, contact.as_ref()) {
+                self.children.start_if_due(&self.machine, &self.inspector, process, now);
+            }
+        }
+        self.new_cluster.observe(record, &self.children, now);
+        let wait = membership.and_then(|membership| new_cluster::describe_wait(record, membership));
+        self.cluster_wait = wait.filter(|_| !self.is_starting());
+    }
+
+    /// The number of supernodes that answer on other machines, once the group has lacked voters for long.
+    fn count_survivors(&mut self) -> Option<usize> {
+        let now = self.now();
+        let peers = &self.latest.reply.as_ref()?.membership.peers;
+        let live = || peers.iter().filter(|peer| peer.role == ServerRole::Supernode && peer.live);
+        self.short_since = (live().count() < roles::VOTERS).then(|| self.short_since.unwrap_or(now));
+        let is_lost = now.since(self.short_since?) >= SUPERNODE_LOST_AFTER;
+        is_lost.then(|| live().filter(|peer| peer.host != self.machine.record.name).count())
     }
 
     async fn advance_trial(&mut self) {
@@ -175,15 +208,22 @@ impl Supervisor<'_> {
     fn update_record(&mut self) -> Option<String> {
         let before = self.machine.record.clone();
         let current = self.choose_address();
-        let retired = std::mem::take(&mut self.latest.retired);
+        let survivors = self.count_survivors();
+        let dismissed = self.latest.reply.as_ref().map(|reply| before.dismissed(&reply.membership)).unwrap_or_default();
+        let mut retired = std::mem::take(&mut self.latest.retired);
+        retired.extend_from_slice(&dismissed);
         let change = |record: &mut Record| {
             address::move_to(record, &current);
             record.is_founding &= !self.latest.has_founded;
             record.processes.retain(|process| !retired.contains(&process.name));
             if let Some(reply) = &self.latest.reply {
                 record.follow(&reply.membership);
-                // The installation may have shrunk, and need extra voters again.
-                roles::add_missing(record, self.machine.data.path());
+                record.dismissals = reply.membership.dismissals;
+                // The machine may have gained a role, or the installation may have shrunk and need extra voters again.
+                if dismissed.is_empty() {
+                    let others = survivors.unwrap_or(record.other_supernodes.len());
+                    roles::add_missing_beside(record, self.machine.data.path(), others);
+                }
             }
         };
         change(&mut self.machine.record);
@@ -204,6 +244,12 @@ impl Supervisor<'_> {
             self.children
                 .discard(process, [before.directory_of(process, data.path()), data.path().join(&process.name)]);
         }
+        // Successors of the dismissed processes have their directories, so they wait for the next check-in.
+        self.latest.reply.take_if(|_| !dismissed.is_empty());
+        if self.is_ready && before.processes != self.machine.record.processes {
+            // The health check probes one of the processes. A failure of the data directory is reported elsewhere.
+            let _ = Summary::of(&self.machine).publish(data);
+        }
         if current != before.address {
             self.context.console.warn(&format!("the address has changed to {current}; restarting the servers"));
             Summary::withdraw(data);
@@ -218,12 +264,22 @@ impl Supervisor<'_> {
     fn problem_of(&self, process: &Process) -> Option<&String> {
         let locations = [self.inspector.of(process), self.inspector.of_state(&self.machine.record, process)];
         let of_disk = locations.into_iter().flatten().find_map(|location| location.problem.as_ref());
-        of_disk.or_else(|| self.children.failures.get(&process.name))
+        let wait = self.cluster_wait.as_ref().filter(|_| process.role == ServerRole::Chunkserver);
+        of_disk.or_else(|| self.children.failures.get(&process.name)).or(wait)
     }
 
     fn problems(&self) -> Vec<String> {
         let record = &self.machine.record;
         let mut problems = Vec::from_iter(record.processes.iter().filter_map(|it| self.problem_of(it).cloned()));
+        for process in record.processes.iter().filter(|process| !record.roles.contains(&process.role)) {
+            problems.push(format!(
+                "{} gets no certificate, because the machine lacks its role; `dbfs node set --host {} --roles {}` \
+                 grants it",
+                process.name,
+                record.name,
+                ServerRole::join(&[record.roles.as_slice(), &[process.role]].concat())
+            ));
+        }
         for host in self.latest.reply.iter().flat_map(|reply| &reply.refused_hosts) {
             problems.push(format!(
                 "the certificates lack the name {host}, because another machine has it; `dbfs config set \
@@ -274,7 +330,8 @@ impl Supervisor<'_> {
                 device: self.inspector.of_state(record, process).map_or(0, |location| location.device),
                 problem: self.problem_of(process).cloned().unwrap_or_default(),
             });
-            if let Some(identity) = location.and_then(|location| location.identities.get(&process.name)) {
+            let identity = location.and_then(|location| location.identities.get(&process.name));
+            if let Some(identity) = identity.filter(|_| record.roles.contains(&process.role)) {
                 report.certificates.push(identity.clone());
                 names.push(process.name.clone());
             }
@@ -289,7 +346,9 @@ impl Supervisor<'_> {
     }
 
     async fn finish_exchange(&mut self, exchange: Exchange) {
+        let mut loses_role = false;
         if let Some(reply) = &exchange.outcome.reply {
+            loses_role = !self.machine.record.dismissed(&reply.membership).is_empty();
             self.checked_in_at = Some(self.now());
             let requests = exchange.names.into_iter().zip(exchange.report.certificates);
             for ((name, request), chain) in requests.zip(reply.chains.clone()) {
@@ -297,7 +356,8 @@ impl Supervisor<'_> {
                 self.inspector.issued.extend(issued);
             }
         }
-        if let Some(shared) = &exchange.outcome.shared {
+        // The settings lack those of a lost role, whose processes must not be restarted for that.
+        if let Some(shared) = exchange.outcome.shared.as_ref().filter(|_| !loses_role) {
             // Prometheus keeps its earlier list, and the failure of the data directory is reported elsewhere.
             let _ = local::write_targets(&self.machine.data, &shared.metrics);
             let parts = Parts { context: self.context, machine: &mut self.machine, children: &mut self.children };

@@ -32,6 +32,7 @@ use crate::model::backups::timeline_proof;
 use crate::model::buckets::tier_table;
 use crate::model::clusters::cluster::{self, Cluster};
 use crate::model::clusters::overview::Overview;
+use crate::model::clusters::{founding, site};
 use crate::model::counter::PATCH_BYTES;
 use crate::model::error::ApplyError;
 use crate::model::uploads::session;
@@ -162,7 +163,13 @@ async fn register(
     said: Option<&wire::Affiliation>,
 ) -> Result<Cluster, RpcError> {
     let context = &call.context;
-    let known = context.read_local(move |tables| Ok(cluster::by_id(tables, id)?)).await?;
+    let reported_site = status.site.clone();
+    let query = move |tables: &Connection| {
+        let known = cluster::by_id(tables, id)?;
+        let site = known.as_ref().map(|known| site::after_report(tables, known, &reported_site)).transpose()?;
+        Ok((known, site))
+    };
+    let (known, site) = context.read_local(query).await?;
     let members = members(status);
     if let Some(retired) = known.as_ref().filter(|known| known.retired) {
         return Err(Refusal::retired(&retired.name).into());
@@ -180,11 +187,12 @@ async fn register(
     let is_new = known.is_none();
     if is_new {
         affiliation::check_unregistered(context, &status.name, said).await?;
+        check_founder(call, status).await?;
     }
     if let Some(known) = known
         && known.name == status.name
         && known.generation.get() == status.generation
-        && known.site == status.site
+        && site.is_some_and(|site| site == known.site)
         && (known.members.0.members == members || members.is_empty())
     {
         return Ok(known);
@@ -205,6 +213,19 @@ async fn register(
         tracing::info!(cluster = status.name, %id, "cluster registered");
     }
     context.cluster(id).await
+}
+
+/// Refuses a new cluster whose name is reserved for another machine, which may have founded its own group already.
+async fn check_founder(call: &Call, status: &ClusterStatus) -> Result<(), RpcError> {
+    let name = status.name.clone();
+    let planned = call.context.read_local(move |tables| Ok(founding::by_name(tables, &name)?)).await?;
+    let Some(founder) = planned.map(|it| it.founder).filter(|it| !it.is_empty()) else { return Ok(()) };
+    if status.nodes.iter().filter_map(|node| node.member.as_ref()).any(|member| member.host == founder) {
+        return Ok(());
+    }
+    let message = format!("only machine {founder} may found cluster {}", status.name);
+    Err(RpcError::new(Kind::Retry, ErrorCode::ClusterExists, message)
+        .hint(format!("choose another name, or run `dbfs node decommission --host {founder} --force`")))
 }
 
 fn members(status: &ClusterStatus) -> Vec<log::Member> {

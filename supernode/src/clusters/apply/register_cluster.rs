@@ -16,7 +16,7 @@ use raft_server::row::{Encoded, TableRow};
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
 use crate::model::clusters::cluster::{self, Cluster, ClusterNumber};
-use crate::model::clusters::scan;
+use crate::model::clusters::{founding, scan, site, site_change};
 use crate::model::command::{ApplyResult, DONE, Declaration, Effects, LogCommand};
 use crate::model::counter;
 use crate::model::fields::parse_cluster_id;
@@ -44,12 +44,16 @@ impl LogCommand for log::RegisterCluster {
         let members: Vec<_> = self.members.iter().take(MEMBERS_MAX).cloned().collect();
         if let Some(known) = cluster::by_id(at.tables, id)? {
             check_known(&known, &self.name, generation)?;
+            let site = site::after_report(at.tables, &known, &self.site)?;
             let Encoded(known_members) = known.members;
             let members = match members.is_empty() {
                 true => known_members,
                 false => log::MemberList { keys: merge_keys(&known_members.keys, &members, at.now), members },
             };
-            cluster::update(at.tables, known.number, generation, &self.site, members)?;
+            cluster::update(at.tables, known.number, generation, &site, members)?;
+            if site != known.site {
+                site_change::mark_changed(at.tables, known.number, false)?;
+            }
             return Ok(DONE);
         }
         if let Some(other) = cluster::by_name(at.tables, &self.name)? {
@@ -58,18 +62,23 @@ impl LogCommand for log::RegisterCluster {
         // Start the release numbers at the timeline number. The names group may have lost releases in a rebuild, and
         // the cluster may already have recorded their numbers.
         let releases = raft_server::recovery::end_of_lost_ids(at.tables)?;
+        let invited_site = founding::by_name(at.tables, &self.name)?.map(|it| it.site).filter(|it| !it.is_empty());
         let row = Cluster {
             number: ClusterNumber::new(counter::CLUSTER.next(at.tables)?),
             id,
             name: self.name.clone(),
             generation,
-            site: self.site.clone(),
+            site: invited_site.as_ref().unwrap_or(&self.site).clone(),
             members: Encoded(log::MemberList { keys: merge_keys(&[], &members, at.now), members }),
             releases_made: releases,
             releases_recorded: releases,
             retired: false,
         };
         row.insert(at.tables)?;
+        founding::delete(at.tables, &self.name)?;
+        if !row.site.is_empty() {
+            site::mark_assigned(at.tables, row.number, invited_site.is_some())?;
+        }
         scan::restart_backlog(at.tables)?;
         Ok(DONE)
     }

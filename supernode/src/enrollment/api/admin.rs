@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use common::time::ClusterTime;
 use proto::error::{ErrorCode, RpcError};
 use proto::machines::{invitation_id, v1 as wire};
 use proto::names_log::v1::change_machines::Change;
+use rusqlite::Connection;
 
 use super::authority;
 use super::request::command;
@@ -12,7 +14,8 @@ use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::core::refusal::Refusal;
 use crate::enrollment::apply::{ACTION, check_terms};
-use crate::enrollment::{revoked_keys, tables};
+use crate::enrollment::{revoked_keys, sites, tables};
+use crate::model::clusters::{founding, site};
 
 pub(crate) async fn invite(call: Call, request: wire::InviteRequest) -> Result<wire::InviteReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
@@ -20,7 +23,9 @@ pub(crate) async fn invite(call: Call, request: wire::InviteRequest) -> Result<w
     check_terms(&request)?;
     let authority = authority::load(&call.context).await?;
     let ca_pin = common::tls::ca_pin(authority.certificate_pem()).map_err(authority::invalid)?;
-    let reply = wire::InviteReply { ca_pin: ca_pin.to_vec().into() };
+    let terms = request.clone();
+    let site = call.context.read(move |db| sites::check_invitation(db, &terms)).await?;
+    let reply = wire::InviteReply { ca_pin: ca_pin.to_vec().into(), site };
     let call = call.with_reply(&reply);
     session.propose(&call, command(&call.context, Some(session), Change::Invite(request))).await?;
     Ok(reply)
@@ -32,16 +37,35 @@ pub(crate) async fn list_invitations(
 ) -> Result<wire::ListInvitationsReply, RpcError> {
     let context = &call.context;
     LoginSession::authenticate(&call).await?.require_admin(context, ACTION).await?;
+    let now = context.now();
+    let wall_millis = context.clock.wall().as_millis();
+    context.read(move |db| Ok(read_invitations(db, now, wall_millis)?)).await
+}
+
+fn read_invitations(
+    db: &Connection,
+    now: ClusterTime,
+    wall_millis: u64,
+) -> rusqlite::Result<wire::ListInvitationsReply> {
+    let of_clusters = site::all(db)?;
     let mut invitations = Vec::new();
-    for invitation in context.read(|db| Ok(tables::invitations(db)?)).await? {
-        let expires_in_millis = invitation.millis_left(context.now(), context.clock.wall().as_millis());
+    for invitation in tables::invitations(db)? {
+        let expires_in_millis = invitation.millis_left(now, wall_millis);
         if expires_in_millis > 0 && invitation.used_by.is_none() {
             let id = invitation_id(&invitation.secret_digest);
-            let wire::InviteRequest { roles, cluster, .. } = invitation.terms.0;
-            invitations.push(wire::OpenInvitation { id, roles, cluster, expires_in_millis });
+            let wire::InviteRequest { roles, cluster, site, .. } = invitation.terms.0;
+            let site = of_clusters.get(&cluster).cloned().unwrap_or(site);
+            invitations.push(wire::OpenInvitation { id, roles, cluster, expires_in_millis, site });
         }
     }
-    Ok(wire::ListInvitationsReply { invitations })
+    let machines = tables::machines(db)?;
+    let mut planned_clusters = Vec::new();
+    for founding::Founding { name, site, .. } in founding::all(db)? {
+        let is_abandoned =
+            invitations.iter().all(|it| it.cluster != name) && machines.iter().all(|it| it.record.0.cluster != name);
+        planned_clusters.push(wire::PlannedCluster { name, site, is_abandoned });
+    }
+    Ok(wire::ListInvitationsReply { invitations, planned_clusters })
 }
 
 pub(crate) async fn withdraw(

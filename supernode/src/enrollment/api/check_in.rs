@@ -70,8 +70,8 @@ pub(crate) async fn handle(call: Call, request: wire::CheckInRequest) -> Result<
         .map(|it| it.as_ref().map_or(Ok(String::new()), |it| issuer.renew(it)))
         .collect::<Result<_, _>>()?;
     let keys = new_keys(context, &machine, &wanted)?;
-    if report != earlier || !keys.is_empty() {
-        let update = log::UpdateMachine { proof: Some(proof), report: Some(report), login: None, keys };
+    if report != earlier || keys != log::UpdateMachine::default() {
+        let update = log::UpdateMachine { proof: Some(proof), report: Some(report), ..keys };
         call.propose(command(context, None, Change::Update(update)), None).await?;
     }
     Ok(wire::CheckInReply {
@@ -82,23 +82,32 @@ pub(crate) async fn handle(call: Call, request: wire::CheckInRequest) -> Result<
     })
 }
 
-/// The digests of the `wanted` keys that are not yet recorded for `machine`; none while the group cannot record them.
+/// The update that records the new ones among the `wanted` keys. It is empty while the group cannot record keys.
 fn new_keys(
     context: &Context,
     machine: &Machine,
     wanted: &[Option<wire::CertificateRequest>],
-) -> Result<Vec<Bytes>, RpcError> {
-    let known = &machine.record.0.keys;
-    let all = wanted.iter().flatten().map(|request| Bytes::copy_from_slice(digest_of_key(&request.public_key).bytes()));
-    let keys = Vec::from_iter(all.filter(|key| !known.contains(key)));
-    if known.len() + keys.len() > KEYS_MAX {
+) -> Result<log::UpdateMachine, RpcError> {
+    let record = &machine.record.0;
+    let missing_in = |known: &[Bytes], role: Option<ServerKind>| {
+        let requests = wanted.iter().flatten().filter(|request| role.is_none_or(|role| request.role() == role));
+        let all = requests.map(|request| Bytes::copy_from_slice(digest_of_key(&request.public_key).bytes()));
+        Vec::from_iter(all.filter(|key| !known.contains(key)))
+    };
+    let update = log::UpdateMachine {
+        keys: missing_in(&record.keys, None),
+        supernode_keys: missing_in(&record.supernode_keys, Some(ServerKind::Supernode)),
+        gateway_keys: missing_in(&record.gateway_keys, Some(ServerKind::Gateway)),
+        ..Default::default()
+    };
+    if record.keys.len() + update.keys.len() > KEYS_MAX {
         let message = format!("machine {} has used the maximum of {KEYS_MAX} server keys", machine.name);
         return Err(
             RpcError::new(Kind::Invalid, ErrorCode::Limit, message).hint("retire it, and join it as a new machine")
         );
     }
-    let update = log::UpdateMachine { keys: keys.clone(), ..Default::default() };
-    Ok(if context.accepts(command(context, None, Change::Update(update))) { keys } else { Vec::new() })
+    let is_accepted = context.accepts(command(context, None, Change::Update(update.clone())));
+    Ok(if is_accepted { update } else { log::UpdateMachine::default() })
 }
 
 /// The settings for `machine`, which has just sent `report`.
@@ -256,7 +265,7 @@ impl Issuer<'_> {
                     role_names(&record.roles).join(", ")
                 );
                 Err(RpcError::new(Kind::Denied, ErrorCode::Denied, message)
-                    .hint("join again with a token that has more --roles"))
+                    .hint("an administrator adds roles with `dbfs node set --host NAME --roles ROLE,...`"))
             }
         }
     }

@@ -6,6 +6,7 @@ use common::error::Kind;
 use common::tls::ca_pin;
 use proto::error::{ErrorCode, RpcError};
 use proto::machines::v1 as wire;
+use proto::names::v1::ServerKind;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_machines::Change;
 use rusqlite::Connection;
@@ -18,14 +19,20 @@ use crate::context::Context;
 use crate::context::call::Call;
 use crate::enrollment::core::admission;
 use crate::enrollment::core::hosts::Hosts;
+use crate::enrollment::roles;
 use crate::enrollment::tables::{self, JoinPlan, Machine};
+use crate::model::clusters::site;
+use crate::model::error::ApplyError;
 
 const CLOCK_SKEW_MILLIS_MAX: u64 = 5 * 60_000;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) async fn handle(call: Call, request: wire::JoinMachineRequest) -> Result<wire::Membership, RpcError> {
     call.context.require_leader()?;
-    let result = Box::pin(admit(&call, &request)).await;
+    let result = match request.adds_roles {
+        true => Box::pin(add_roles(&call, &request)).await,
+        false => Box::pin(admit(&call, &request)).await,
+    };
     let count = |outcome: &str| call.context.metrics.machine_joins.with_label_values(&[outcome]).inc();
     match &result {
         Ok(_) if !request.check_only => count("ok"),
@@ -47,6 +54,7 @@ async fn admit(call: &Call, request: &wire::JoinMachineRequest) -> Result<wire::
         name: request.name.clone(),
         address: hosts.address,
         hosts: hosts.accepted.into_iter().collect(),
+        site: request.site.clone(),
     };
     let plan = check_token(context, request, join.clone()).await?;
     let authority = authority::load(context).await?;
@@ -62,6 +70,12 @@ async fn admit(call: &Call, request: &wire::JoinMachineRequest) -> Result<wire::
     if plan.is_retry {
         return Ok(membership);
     }
+    if membership.awaits_cluster && plan.machine.has_role(ServerKind::Node) && !request.can_found {
+        let message = format!("this machine's release is too old to found cluster {}", membership.cluster);
+        return Err(
+            RpcError::new(Kind::Invalid, ErrorCode::Protocol, message).hint("upgrade it; the token stays valid")
+        );
+    }
     let id = proof.id.clone();
     if let Some(known) = context.read_local(move |db| Ok(tables::by_id(db, &id)?)).await? {
         check_replaceable(context, &members, &known)?;
@@ -74,10 +88,31 @@ async fn admit(call: &Call, request: &wire::JoinMachineRequest) -> Result<wire::
         return Ok(membership);
     }
     call.propose(command(context, None, Change::Join(join)), None).await?;
-    // A concurrent join may have taken the planned name.
+    // A concurrent join may have taken the planned name, or have become the founder.
     let machine = context.read_local(move |db| tables::authenticate(db, &proof)).await?;
     tracing::info!(machine = machine.name, from = call.peer_address(), "machine joined");
-    Ok(members.membership(&machine, &authority))
+    Ok(Members::collect(context).await?.membership(&machine, &authority))
+}
+
+/// Gives the roles of the token to a machine that has joined.
+async fn add_roles(call: &Call, request: &wire::JoinMachineRequest) -> Result<wire::Membership, RpcError> {
+    let context = &call.context;
+    let proof = proof_of(request.key.as_ref())?;
+    let addition = log::AddRoles { invitation_digest: digest(&request.secret), proof: Some(proof.clone()) };
+    let now = context.now();
+    let wall_millis = context.clock.wall().as_millis();
+    let pin = request.ca_pin.clone();
+    let checked = addition.clone();
+    let query = move |db: &Connection| {
+        check_pin(db, &pin)?;
+        Ok(roles::plan_addition(db, &checked, now, wall_millis)?.is_some())
+    };
+    if context.read(query).await? && !request.check_only {
+        call.propose(command(context, None, Change::AddRoles(addition)), None).await?;
+    }
+    let machine = context.read_local(move |db| tables::authenticate(db, &proof)).await?;
+    let authority = authority::load(context).await?;
+    Ok(Members::collect(context).await?.membership(&machine, &authority))
 }
 
 /// A token lets a machine get a new secret under its old id, which must not lock out a machine that is running.
@@ -100,13 +135,23 @@ async fn check_token(
     let wall_millis = context.clock.wall().as_millis();
     let pin = request.ca_pin.clone();
     let query = move |db: &Connection| {
-        let ours = tables::authority(db)?.and_then(|stored| ca_pin(&stored.ca_pem).ok());
-        if ours.is_none_or(|ours| pin != ours.as_slice()) {
-            return Err(tables::bad_token("is from another installation, or from before the CA was replaced").into());
+        check_pin(db, &pin)?;
+        let plan = tables::plan_join(db, &join, now, wall_millis)?;
+        if !plan.is_retry {
+            // The cluster may have been retired since the invitation.
+            site::of_name(db, &plan.machine.record.0.cluster)?;
         }
-        tables::plan_join(db, &join, now, wall_millis)
+        Ok(plan)
     };
     context.read(query).await
+}
+
+fn check_pin(db: &Connection, pin: &[u8]) -> Result<(), ApplyError> {
+    let ours = tables::authority(db)?.and_then(|stored| ca_pin(&stored.ca_pem).ok());
+    if ours.is_none_or(|ours| pin != ours.as_slice()) {
+        return Err(tables::bad_token("is from another installation, or from before the CA was replaced").into());
+    }
+    Ok(())
 }
 
 fn check_clock(theirs_millis: u64, ours_millis: u64) -> Result<(), RpcError> {

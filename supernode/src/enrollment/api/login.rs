@@ -31,7 +31,7 @@ pub(crate) async fn handle(call: Call, request: LoginMachineRequest) -> Result<L
     let login_id = login.unwrap_or_else(|| password_login(context.random.number()));
     if login.is_none() {
         let login = Some(log::MachineLogin { user_id: user.id.get(), login_id });
-        let update = log::UpdateMachine { proof: Some(proof), report: None, login, keys: Vec::new() };
+        let update = log::UpdateMachine { proof: Some(proof), login, ..Default::default() };
         call.propose(command(context, None, Change::Update(update)), None).await?;
     }
     let reply = login_session::issue_for_login(context, &user, None, login_id)?;
@@ -50,7 +50,7 @@ struct Account {
 
 fn find_account(db: &Connection, proof: &log::MachineProof) -> Result<Account, ApplyError> {
     let machine = tables::authenticate(db, proof)?;
-    if !machine.record.0.roles.contains(&ServerKind::Supernode.into()) {
+    if !machine.has_role(ServerKind::Supernode) {
         let message = format!("machine {} cannot log in, because it lacks the supernode role", machine.name);
         return Err(Refusal::new(Kind::Denied, ErrorCode::Denied, message).hint("log in with `dbfs login`").into());
     }

@@ -9,16 +9,22 @@ use proto::error::{ErrorCode, RpcError};
 use proto::machines::v1::{Membership, Peer};
 use proto::names::v1::{MemberState, NodeState, NodeStatus, ServerKind};
 use proto::names_log::v1 as log;
+use rusqlite::Connection;
 
 use crate::context::Context;
 use crate::enrollment::core::hosts::host_of;
+use crate::enrollment::sites;
 use crate::enrollment::tables::Machine;
-use crate::model::clusters::cluster;
+use crate::model::clusters::founding::{self, Founding};
+use crate::model::clusters::{cluster, site};
 
 pub(super) struct Members {
     supernodes: Vec<Peer>,
     /// By cluster. Until a cluster reports to this leader, its nodes have only addresses.
     nodes: BTreeMap<String, Vec<Peer>>,
+    /// By cluster.
+    sites: BTreeMap<String, String>,
+    foundings: Vec<Founding>,
     /// The leader is new, and a cluster has not had time to report.
     pub(super) awaits_report: bool,
 }
@@ -26,11 +32,17 @@ pub(super) struct Members {
 impl Members {
     pub(super) async fn collect(context: &Context) -> Result<Self, RpcError> {
         let epoch = context.require_leader()?;
-        let clusters = context.read_local(|db| Ok(cluster::all(db)?)).await?;
+        let query = |db: &Connection| Ok((cluster::all(db)?, site::all(db)?, founding::all(db)?));
+        let (clusters, mut sites, foundings) = context.read_local(query).await?;
+        // A machine stores its site in its record, which release 0.4.0 could then not read after a downgrade.
+        if !context.is_upgraded() {
+            sites.clear();
+        }
         let policy = context.policy();
         let silence_max = policy.silence_max;
         let reports = context.reports.all(policy);
-        let mut members = Self { supernodes: supernodes(context), nodes: BTreeMap::new(), awaits_report: false };
+        let mut members =
+            Self { supernodes: supernodes(context), nodes: BTreeMap::new(), sites, foundings, awaits_report: false };
         for cluster in clusters.into_iter().filter(|cluster| !cluster.retired) {
             let is_recent = context.reports.silence(epoch, cluster.id) <= silence_max;
             let nodes = if let Some(report) = reports.get(&cluster.id) {
@@ -66,12 +78,17 @@ impl Members {
         let mut peers = self.supernodes.clone();
         peers.extend(self.nodes.get(&record.cluster).into_iter().flatten().cloned());
         peers.sort_by_key(|peer| !peer.live);
+        let founding = self.foundings.iter().find(|founding| founding.name == record.cluster);
         Membership {
             name: machine.name.clone(),
             roles: record.roles.clone(),
             cluster: record.cluster.clone(),
             ca_pem: authority.certificate_pem().to_owned(),
             peers,
+            site: sites::of_machine(&self.sites, record).to_owned(),
+            awaits_cluster: founding.is_some(),
+            founder: founding.map(|founding| founding.founder.clone()).unwrap_or_default(),
+            dismissals: record.dismissals,
         }
     }
 }

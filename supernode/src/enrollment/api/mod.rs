@@ -8,4 +8,5 @@ pub(crate) mod login;
 mod members;
 mod request;
 pub(crate) mod revoke;
+pub(crate) mod roles;
 pub(crate) mod settings;

@@ -18,12 +18,13 @@ use crate::model::{levels, schema};
 
 /// Tables that may be scanned, such as those with one row per cluster, store, signing key or counter. The inverted
 /// index `documents` is listed because its query plans say `SCAN` for every lookup.
-const SMALL: [&str; 19] = [
+const SMALL: &[&str] = &[
     "revoked_server_keys",
     "authority",
     "settings",
     "invitations",
     "machines",
+    "foundings",
     "sqlite_schema",
     "clusters",
     "cluster_links",
@@ -94,7 +95,7 @@ fn no_statement_scans_an_unbounded_table() {
     let mut bad = Vec::new();
     for one in all.iter().filter(|one| !OF_ALL_USERS.iter().chain(&MIGRATIONS).any(|allowed| *allowed == one.sql)) {
         let plan = plan(&tables, &one.sql);
-        let lines = unbounded(&one.sql, &plan, &SMALL);
+        let lines = unbounded(&one.sql, &plan, SMALL);
         if !lines.is_empty() {
             bad.push(format!("{}: {}\n    {lines:?}", one.file.display(), one.sql));
         }

@@ -11,3 +11,4 @@ CREATE TABLE bucket_places (
     name      TEXT NOT NULL,
     PRIMARY KEY (bucket_id, name)
 ) STRICT, WITHOUT ROWID;
+CREATE INDEX bucket_places_by_name ON bucket_places (name, bucket_id);

@@ -51,6 +51,16 @@ pub(crate) async fn link(call: Call, request: wire::LinkClustersRequest) -> Resu
     Ok(wire::LinkClustersReply {})
 }
 
+pub(crate) async fn set_site(
+    call: Call,
+    request: wire::SetClusterSiteRequest,
+) -> Result<wire::SetClusterSiteReply, RpcError> {
+    let wire::SetClusterSiteRequest { cluster, site, dry_run } = request;
+    let call = call.with_reply(&wire::SetClusterSiteReply {});
+    commit(&call, Change::Site(log::SetClusterSite { cluster, site }), dry_run).await?;
+    Ok(wire::SetClusterSiteReply {})
+}
+
 pub(crate) async fn get(call: Call, _: wire::GetReplicationRequest) -> Result<names::ReplicationStatus, RpcError> {
     authorize(&call).await?;
     read_status(&call).await

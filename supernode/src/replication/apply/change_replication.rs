@@ -1,7 +1,8 @@
-//! An administrator's changes to the copies across clusters: bucket policies, drains, links and the bandwidth limit.
+//! An administrator's changes to the copies across clusters: bucket policies, drains, links, sites and the
+//! bandwidth limit.
 
 use common::error::Kind;
-use consensus::{FeatureLevel, SpaceUse};
+use consensus::SpaceUse;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_replication::Change;
@@ -17,11 +18,12 @@ use crate::model::buckets::update::Update;
 use crate::model::buckets::{dropped_store, kv_store};
 use crate::model::clusters::cluster::{self, ClusterNumber};
 use crate::model::clusters::condition::{self, ClusterCondition};
-use crate::model::clusters::{backlog, cluster_link, policy, scan};
+use crate::model::clusters::{backlog, cluster_link, policy, scan, site_change};
 use crate::model::command::{ApplyResult, Audit, DONE, Declaration, Effects, LogCommand, RpcReply, largest};
 use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::fields::caller;
+use crate::model::levels;
 use crate::model::upgrade::bucket_commands::{of_cluster_policy, validate_cluster_policy};
 
 /// Below this rate, nodes would consider the transfers stalled.
@@ -35,6 +37,7 @@ pub(crate) enum ValidatedChange {
     Retire(ClusterNumber),
     Limit(u64),
     Link { ends: [ClusterNumber; 2], is_linked: bool },
+    Site(log::SetClusterSite),
 }
 
 impl LogCommand for log::ChangeReplication {
@@ -42,7 +45,7 @@ impl LogCommand for log::ChangeReplication {
         // `validate` checks the limit.
         let Self { caller, ref change } = *self;
         Declaration {
-            level: FeatureLevel::FIRST,
+            level: levels::needed_if(matches!(change, Some(Change::Site(_))), levels::SITES),
             space: SpaceUse::Frees,
             largest_number: largest(caller, []),
             audit: Audit::of(caller, move |_| Ok(change.as_ref().map_or_else(Event::empty, describe))),
@@ -50,7 +53,7 @@ impl LogCommand for log::ChangeReplication {
             reply: RpcReply::built(move |at, _, proposed| match change {
                 Some(Change::Policy(policy)) => bucket_reply(at, caller, &policy.bucket),
                 Some(Change::Drain(_) | Change::CancelDrain(_) | Change::RetireDrained(_)) => Ok(proposed),
-                Some(Change::Link(_) | Change::BytesPerSecondMax(_)) | None => Ok(proposed),
+                Some(Change::Link(_) | Change::Site(_) | Change::BytesPerSecondMax(_)) | None => Ok(proposed),
             }),
         }
     }
@@ -69,6 +72,7 @@ impl LogCommand for log::ChangeReplication {
             ValidatedChange::Retire(number) => cluster::retire(at.tables, number)?,
             ValidatedChange::Limit(rate) => counter::COPY_RATE_MAX.set(at.tables, rate)?,
             ValidatedChange::Link { ends, is_linked } => cluster_link::set(at.tables, ends, is_linked)?,
+            ValidatedChange::Site(wanted) => site_change::assign(at.tables, &wanted.cluster, &wanted.site)?,
         }
         Ok(DONE)
     }
@@ -84,6 +88,10 @@ fn describe(change: &Change) -> Event {
         Change::Link(it) => {
             let action = if it.unlink { "cluster.unlink" } else { "cluster.link" };
             of_cluster(action, &it.first, &format!("cluster={}", it.second))
+        }
+        Change::Site(it) => {
+            let site = if it.site.is_empty() { "none" } else { &it.site };
+            of_cluster("cluster.set", &it.cluster, &format!("site={site}"))
         }
         Change::BytesPerSecondMax(0) => Topic::Settings.event("replication.limit", "", "", "none"),
         Change::BytesPerSecondMax(rate) => {
@@ -127,6 +135,9 @@ pub(crate) fn validate(tables: &Connection, change: &Change) -> Result<Validated
         Change::Link(link) => {
             let ends = [named(&link.first)?.number, named(&link.second)?.number];
             Ok(ValidatedChange::Link { ends, is_linked: !link.unlink })
+        }
+        Change::Site(wanted) => {
+            site_change::validate(tables, &wanted.cluster, &wanted.site).map(|()| ValidatedChange::Site(wanted.clone()))
         }
         Change::BytesPerSecondMax(rate @ (0 | BYTES_PER_SECOND_MIN..=NUMBER_MAX)) => Ok(ValidatedChange::Limit(*rate)),
         Change::BytesPerSecondMax(_) => {

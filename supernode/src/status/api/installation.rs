@@ -249,6 +249,7 @@ fn cluster_status(
     };
     let mut status = wire::ClusterStatus::clone(&report.status);
     (status.report_age_millis, status.tiers) = (Some(millis(report.age)), None);
+    status.site.clone_from(&cluster.site);
     status.divergences.clear();
     status.space = None;
     status.accepts_files = report.refuses_because.is_none();

@@ -87,6 +87,7 @@ pub fn invitation(secret: &[u8], role: ServerKind) -> wire::InviteRequest {
         expires_in_millis: 3_600_000,
         roles: vec![role.into()],
         cluster: "alpha".to_owned(),
+        ..Default::default()
     }
 }
 

@@ -62,6 +62,8 @@ async fn change_machines(table: &mut Table) {
     table.as_root(invitation(b"other", names::ServerKind::Node)).await;
     let id = proto::machines::invitation_id(blake3::hash(b"other").as_bytes());
     table.row(machines::WithdrawInvitationRequest { id }).await;
+    let roles = vec![names::ServerKind::Node.into(), names::ServerKind::Gateway.into()];
+    table.row(machines::SetMachineRequest { name: "host".into(), roles, ..Default::default() }).await;
     table.row(message!(machines::RemoveMachineRequest { name: "host" })).await;
 }
 
@@ -71,6 +73,7 @@ async fn change_clusters(table: &mut Table) {
     let order = message!(names::OrderNodeRequest { cluster: "beta", node_id: 1_u64, verb: names::NodeVerb::Lead });
     assert_eq!(table.row(order).await.plan, "plan 1");
     table.row(message!(replication::LinkClustersRequest { first: "alpha", second: "beta" })).await;
+    table.row(message!(replication::SetClusterSiteRequest { cluster: "beta", site: "lyon" })).await;
     table.row(message!(replication::LimitReplicationRequest { bytes_per_second_max: 1 << 30 })).await;
     table.as_root(replication::LimitReplicationRequest::default()).await;
     assert_eq!(table.row(message!(replication::DrainClusterRequest { name: "beta" })).await.draining, ["beta"]);

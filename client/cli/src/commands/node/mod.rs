@@ -1,7 +1,8 @@
-//! `dbfs node`: shows, drains and retires cluster nodes and supernodes.
+//! `dbfs node`: shows, drains and retires cluster nodes and supernodes, and changes the roles of machines.
 
 mod host;
 mod host_checks;
+mod set;
 pub(super) mod target;
 
 use client::names::{ClusterState, DiskInfo, NodeInfo, NodeOrder, NodeState};
@@ -32,6 +33,8 @@ pub enum Verb {
         /// The node's name or number, CLUSTER/NAME, or a supernode's name
         node: String,
     },
+    /// Changes the roles of a machine of `dbfs server`, which starts and stops its servers by itself (admin)
+    Set(set::Args),
     /// Moves a node's chunks, vote and leadership to other nodes, so that its machine can be switched off (admin)
     Drain {
         #[command(flatten)]
@@ -100,6 +103,7 @@ pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
     match verb {
         Verb::Ls { cluster } => list(context, &connection, cluster).await,
         Verb::Info { node } => info(context, &connection, &find(context, &connection, &node).await?).await,
+        Verb::Set(args) => Box::pin(set::run(context, &connection, args)).await,
         Verb::Drain { servers: Servers { host: Some(name), .. }, wait, dry_run, .. } => {
             Host::find(context, &connection, &name, NodeOrder::Drain(None)).await?.drain(wait, dry_run).await
         }

@@ -68,6 +68,10 @@ fn replication_change(draw: &Draw) -> Change {
         2 => Change::RetireDrained(beta),
         3 => Change::BytesPerSecondMax(draw.one_of([0, 1, 1 << 20])),
         4 => Change::Link(log::LinkClusters { first: "alpha".to_owned(), second: beta, unlink: draw.chance(30) }),
+        5 | 6 => Change::Site(log::SetClusterSite {
+            cluster: draw.one_of(["alpha", "beta", "gamma"]).to_owned(),
+            site: draw.unless_fault(draw.one_of(["lyon", "paris", ""]), "any").to_owned(),
+        }),
         _ => Change::Policy(log::SetClusterPolicy {
             bucket: draw.bucket().to_owned(),
             clusters: Some(draw.one_of(1..3)),

@@ -143,6 +143,7 @@ fn invite(number: u8) -> Machines {
         expires_in_millis: 100_000,
         roles: vec![ServerKind::Node.into()],
         cluster: "alpha".to_owned(),
+        ..Default::default()
     })
 }
 
@@ -156,7 +157,7 @@ fn join(invitation: u8) -> Machines {
         proof: Some(proof()),
         name: "m1".to_owned(),
         address: "192.0.2.1".to_owned(),
-        hosts: Vec::new(),
+        ..Default::default()
     })
 }
 
