@@ -127,8 +127,8 @@ fn recovery_and_backup_examples_work() {
 #[test]
 #[ignore = "soak"]
 fn node_reset_and_add_cluster_examples_work() {
-    // The new cluster adds a temporary node and a machine.
-    let Some(mut site) = Site::create(LINUX, 17) else { return };
+    // The page adds a machine for the new cluster, and one with only a supernode.
+    let Some(mut site) = Site::create(LINUX, 18) else { return };
     site.install(3);
     // The cluster must keep its majority while the page stops the first machine.
     site.wait_for("dbfs status", "healthy ... may fail: any one machine ...");
