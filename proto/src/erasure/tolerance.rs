@@ -13,6 +13,20 @@ impl Tolerance {
         }
     }
 
+    /// The higher of each number.
+    pub fn max_each(self, other: Self) -> Self {
+        Self {
+            nodes: self.nodes.max(other.nodes),
+            hosts: self.hosts.max(other.hosts),
+            zones: self.zones.max(other.zones),
+        }
+    }
+
+    /// Whether no number is lower than in `other`.
+    pub const fn covers(self, other: Self) -> bool {
+        self.nodes >= other.nodes && self.hosts >= other.hosts && self.zones >= other.zones
+    }
+
     /// Lists the numbers that are lower `after` a conversion, as in `0 instead of 1 hosts`. `None` if there are none.
     pub fn describe_reduction(self, after: Self) -> Option<String> {
         let kinds = [

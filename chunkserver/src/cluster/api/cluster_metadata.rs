@@ -90,6 +90,9 @@ async fn answer(
         Some(Question::Verify(asked)) if asked.versions.len() <= VERSIONS_MAX as usize => {
             reply = verify_versions::answer(&cluster, &leadership, &asked.versions).await?;
         }
+        Some(Question::Measure(asked)) if asked.ids.len() <= VERSIONS_MAX as usize => {
+            reply.measurements = verify_versions::measure(&cluster, asked.ids).await?;
+        }
         Some(Question::Confirm(_)) => {
             if overview.recovery_unconfirmed {
                 examination::confirm(&cluster, &leadership).await?;
@@ -103,6 +106,7 @@ async fn answer(
         Some(
             Question::FindUnreadable(_)
             | Question::Verify(_)
+            | Question::Measure(_)
             | Question::Rebuild(_)
             | Question::ResetShards(_)
             | Question::Timelines(_),

@@ -2,12 +2,14 @@
 //!
 //! Invariant (P6): a chunk is verified if it is as durable as a new one must be, and the nodes have read all its
 //! replicas or fragments from their disks. A chunk that was moved to a tier is read there. No cache takes part.
+//! A chunk on disks must also survive as many failures as the copy that its version replaces.
 //!
 //! The supernodes repeat the question. Each time, it collects the finished reads and orders the next ones.
 
 use common::ids::VersionId;
 use common::time::Instant;
-use proto::backup::v1::{ClusterReply, VersionToVerify};
+use proto::backup::v1::{ClusterReply, Measurement, VersionToVerify};
+use proto::erasure::v1::Tolerance;
 use proto::error::RpcError;
 use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
@@ -19,7 +21,7 @@ use crate::cluster::core::version_reads::VersionRead;
 use crate::cluster::leadership::Leadership;
 use crate::cluster::store::manifest::{self, PlacedChunk};
 use crate::cluster::store::topology::ClusterTopology;
-use crate::cluster::store::{remaining, stripe, tiering, version};
+use crate::cluster::store::{remaining, stripe, tiering, tolerance, version};
 use crate::cluster::tier_health::RecentReads;
 
 /// Limit on the chunks of one version that are read at once.
@@ -38,6 +40,19 @@ struct Window {
     chunk_count: u32,
     /// The chunks that are not verified, with their indices.
     chunks: Vec<(u32, Storage)>,
+    /// Whether one of them survives too few failures.
+    is_weaker: bool,
+}
+
+pub(super) async fn measure(cluster: &Cluster, ids: Vec<u64>) -> Result<Vec<Measurement>, RpcError> {
+    // The empty read confirms the leadership, so the scan sees every sealed version.
+    cluster.read(|_| Ok(())).await?;
+    let topology = cluster.topology.view().await?;
+    let query = move |tables: &Connection| {
+        let measure_one = |id: u64| tolerance::measure(tables, &topology, VersionId::new(id.min(NUMBER_MAX)));
+        ids.into_iter().map(measure_one).collect::<rusqlite::Result<Vec<_>>>()
+    };
+    cluster.scan_local(query).await
 }
 
 pub(super) async fn answer(
@@ -49,26 +64,28 @@ pub(super) async fn answer(
     let resume = |it: &VersionToVerify| {
         leadership.version_reads.lock().resume(VersionId::new(it.id.min(NUMBER_MAX)), it.decided_millis, now)
     };
-    let reads = Vec::from_iter(asked.iter().map(resume));
+    let reads = Vec::from_iter(asked.iter().map(|it| (resume(it), it.tolerance_min.unwrap_or_default())));
     // Taken before the tables are read, so that they have the results of these reads.
     let tier_reads = leadership.tiers.lock().recent_reads.clone();
     let topology = leadership.nodes.with_doubtful_disks(cluster.topology.view().await?);
     let copies_min = cluster.copies_min(&topology);
     let query = move |tables: &Connection| {
         let (mut room, mut windows) = (CHUNKS_MAX, Vec::new());
-        for read in reads {
+        for (read, tolerance_min) in reads {
             let limit = VERSION_CHUNKS_MAX.min(room as u32);
-            let window = read_window(tables, &topology, copies_min, &read, limit)?;
+            let window = read_window(tables, &topology, copies_min, tolerance_min, &read, limit)?;
             room -= window.as_ref().map_or(0, |window| window.chunks.len());
             windows.push((read, window));
         }
         Ok(windows)
     };
     let (mut verified, mut reading, mut blocked, mut reads) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut weaker = Vec::new();
     for (mut read, window) in cluster.scan_local(query).await? {
         let list = match window {
             None => &mut blocked,
-            Some(Window { chunk_count, chunks }) => {
+            Some(Window { is_weaker: true, .. }) => &mut weaker,
+            Some(Window { chunk_count, chunks, .. }) => {
                 let is_possible = advance(leadership, &tier_reads, &mut read, chunks, now);
                 match read.next >= chunk_count {
                     true => &mut verified,
@@ -81,7 +98,7 @@ pub(super) async fn answer(
         reads.push(read);
     }
     leadership.version_reads.lock().replace(reads);
-    Ok(ClusterReply { verified, reading, ..find_unreadable::answer(cluster, leadership, blocked).await? })
+    Ok(ClusterReply { verified, reading, weaker, ..find_unreadable::answer(cluster, leadership, blocked).await? })
 }
 
 /// Returns `None` if the version is missing, or one of its next `limit` chunks lacks copies.
@@ -89,6 +106,7 @@ fn read_window(
     tables: &Connection,
     topology: &ClusterTopology,
     copies_min: usize,
+    tolerance_min: Tolerance,
     read: &VersionRead,
     limit: u32,
 ) -> rusqlite::Result<Option<Window>> {
@@ -100,11 +118,14 @@ fn read_window(
         return Ok(None);
     }
     let mut chunks = Vec::new();
+    let mut is_weaker = false;
     for placed in page.iter().filter(|placed| !read.is_verified(placed.chunk.index)) {
         let Some(storage) = find_storage(tables, topology, copies_min, placed)? else { return Ok(None) };
+        is_weaker |=
+            matches!(storage, Storage::Disks(_)) && !tolerance::as_stored(topology, placed).covers(tolerance_min);
         chunks.push((placed.chunk.index, storage));
     }
-    Ok(Some(Window { chunk_count: row.chunk_count, chunks }))
+    Ok(Some(Window { chunk_count: row.chunk_count, chunks, is_weaker }))
 }
 
 /// Returns `None` if the chunk lacks copies.

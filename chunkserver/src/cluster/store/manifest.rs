@@ -68,6 +68,24 @@ pub(crate) fn placed_chunks(
         .collect()
 }
 
+/// Returns the first `limit` chunks of `version` that were not moved to a tier.
+pub(super) fn chunks_on_disks(
+    tables: &Connection,
+    version: VersionId,
+    limit: u32,
+) -> rusqlite::Result<Vec<PlacedChunk>> {
+    let query = "SELECT m.attempt FROM manifest m WHERE m.version = ?1
+                 AND NOT EXISTS (SELECT 1 FROM tier_chunks t WHERE t.attempt = m.attempt AND t.moved)
+                 ORDER BY m.idx LIMIT ?2";
+    let mut chunks = Vec::new();
+    for attempt in row::all(tables, query, params![sql(version), limit])? {
+        if let Some(row) = chunk::find(tables, attempt)? {
+            chunks.push(PlacedChunk::load(tables, row)?);
+        }
+    }
+    Ok(chunks)
+}
+
 /// A version with the length and the digest of each of its chunks.
 pub(crate) struct ChunkList {
     pub(crate) version: VersionRow,

@@ -1,4 +1,5 @@
-//! Compares the *tolerance* of a chunk before and after a conversion: how many nodes, hosts and zones may fail.
+//! Compares the *tolerance* of a chunk before and after a conversion, or a move to another cluster: how many nodes,
+//! hosts and zones may fail.
 //!
 //! Invariant (P6): no step of a conversion lowers the tolerance, unless an administrator has accepted that. The old
 //! form counts as if it were repaired. Otherwise a reboot, or a third replica that is not written yet, would let a
@@ -6,17 +7,22 @@
 
 use std::collections::BTreeSet;
 
-use common::ids::NodeId;
+use common::ids::{NodeId, VersionId};
 use common::lifecycle::Chunk;
+use proto::backup::v1::Measurement;
 use proto::erasure::Code;
 use proto::erasure::v1::Tolerance;
 use rusqlite::Connection;
 
+use super::manifest::{self, PlacedChunk};
 use super::stripe::{self, Stripe, StripeRow, Task};
 use super::topology::ClusterTopology;
-use super::{chunk, tiering};
+use super::{chunk, tiering, version};
 use crate::cluster::core::redundancy::{Copy, holders};
 use crate::cluster::core::stripe::tolerated_failures;
+
+/// The number of a version's chunks that [`measure`] examines.
+const SAMPLE_CHUNKS: u32 = 8;
 
 /// The tolerance of a chunk with one fragment on each of `nodes`.
 pub(crate) fn of_fragments(topology: &ClusterTopology, code: Code, nodes: &[NodeId]) -> Tolerance {
@@ -42,6 +48,36 @@ fn of_replicas(topology: &ClusterTopology, copies: u32, nodes: &BTreeSet<NodeId>
 /// The tolerance that repair and rebalancing give a chunk with the replication factor `copies` once all nodes are up.
 pub(crate) fn of_replication_factor(topology: &ClusterTopology, copies: u32) -> Tolerance {
     of_replicas(topology, copies, &topology.storage_nodes().map(|row| row.node).collect())
+}
+
+/// The tolerance of a chunk on disks, by the replicas or fragments that count now.
+pub(crate) fn as_stored(topology: &ClusterTopology, placed: &PlacedChunk) -> Tolerance {
+    match placed.stripe.as_ref().filter(|stripe| stripe.is_coded) {
+        Some(stripe) => of_fragments(topology, stripe.code, &stripe.copies(topology).holders(Copy::counts)),
+        None => of_replicas(topology, placed.chunk.copies, &holders(&topology.copies(&placed.replicas))),
+    }
+}
+
+/// The tolerance of a chunk on disks once all nodes are up.
+fn as_repaired(topology: &ClusterTopology, placed: &PlacedChunk) -> Tolerance {
+    let Some(stripe) = placed.stripe.as_ref().filter(|stripe| stripe.is_coded) else {
+        return of_replication_factor(topology, placed.chunk.copies);
+    };
+    let best = |copies: &Vec<Copy>| Some(copies.iter().max_by_key(|copy| copy.is_good())?.node);
+    let nodes = Vec::from_iter(stripe.copies(topology).fragments.iter().filter_map(best));
+    Tolerance { nodes: stripe.code.parity(), ..of_fragments(topology, stripe.code, &nodes) }
+}
+
+/// Describes how the version `id` is stored. A version that the cluster lacks survives no failure.
+pub(crate) fn measure(tables: &Connection, topology: &ClusterTopology, id: VersionId) -> rusqlite::Result<Measurement> {
+    let sample = manifest::chunks_on_disks(tables, id, SAMPLE_CHUNKS)?;
+    let has_chunks = version::find(tables, id)?.is_some_and(|row| row.state.holds_chunks() && row.chunk_count > 0);
+    Ok(Measurement {
+        id: id.get(),
+        in_tier: has_chunks && sample.is_empty(),
+        tolerance: sample.iter().map(|placed| as_repaired(topology, placed)).reduce(Tolerance::max_each),
+        copies: sample.iter().map(|placed| placed.chunk.copies).max().unwrap_or(0),
+    })
 }
 
 /// Describes the unaccepted reduction, if there is one, when the chunk's task leads to the tolerance `after`.

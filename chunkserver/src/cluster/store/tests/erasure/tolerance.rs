@@ -1,8 +1,11 @@
 //! Tests that no conversion lowers the tolerance of a chunk before an administrator accepts that (P6).
 
+use proto::erasure::v1::Tolerance;
+
 use super::*;
 use crate::cluster::store::node::{self, NodeRow};
-use crate::cluster::store::upgrade;
+use crate::cluster::store::tolerance::{as_stored, measure};
+use crate::cluster::store::{manifest, upgrade};
 
 const ALL: [u64; NODES as usize] = [1, 2, 3, 4, 5];
 
@@ -118,4 +121,22 @@ fn upgrade_fetches_the_policies_again_if_chunks_have_any() {
         log.connection.execute_batch(include_str!("../../tolerance.sql")).unwrap();
         assert_eq!(log.counter(counter::TIER_SCAN), scan);
     }
+}
+
+#[test]
+fn copy_that_moves_away_counts_as_repaired_and_its_replacement_as_stored() {
+    let compare = |log: &Log| {
+        log.label("abcde", "xxxxx");
+        let topology = ClusterTopology::read(&log.connection).unwrap();
+        let version = VersionId::new(1);
+        let measured = measure(&log.connection, &topology, version).unwrap();
+        assert!(!measured.in_tier);
+        let chunks = manifest::placed_chunks(&log.connection, version, 0, 1).unwrap();
+        [measured.tolerance.unwrap(), as_stored(&topology, &chunks[0])]
+    };
+    let surviving = |failures| Tolerance { nodes: failures, hosts: failures, zones: 0 };
+    let replicated = Log::with_file();
+    replicated.set_copies(1, 3);
+    assert_eq!(compare(&replicated), [2, 1].map(surviving));
+    assert_eq!(compare(&Log::coded().0), [2, 2].map(surviving));
 }
