@@ -169,10 +169,13 @@ supernode:
   placement:
     # A cluster gets no new files once its chunks take this percentage of the space that they could use.
     high_water_percent: 90
+    # Once a cluster has used this percentage of its room below the high-water mark, old files move to other clusters of
+    # its site until the figure is 10 points lower. 0: never.
+    rebalance_percent: 95
     # A cluster without a heartbeat for this time gets no new files. Overloaded supernodes wait longer.
     cluster_silence_max: 5s
     # After a cluster has been silent for this long, its replicated files get another copy in an available cluster.
-    cluster_dead_after: 1h
+    cluster_dead_after: 1d
   # Limits (P10).
   limits:
     # Client requests in progress.

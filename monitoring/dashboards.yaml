@@ -1300,12 +1300,15 @@
         - title: Files behind or lost
           description: >-
             Files that need a copy in another cluster, and files that only retired clusters held. Both are also 0 if
-            nothing is replicated. Unverified files keep a surplus copy until the others are read. Run
+            nothing is replicated. Unverified files keep a surplus copy until the others are read. Misplaced files
+            have a copy outside their bucket's place, and rebalancing ones leave a nearly full cluster. Run
             `dbfs replication status`.
           unit: short
           queries:
             behind: max(dbfs_replication_files_behind{@})
             unverified: max(dbfs_replication_files_unverified{@})
+            misplaced: max(dbfs_replication_files_misplaced{@})
+            rebalancing: max(dbfs_replication_files_rebalancing{@})
             lost: max(dbfs_replication_files_lost{@})
         - title: Bytes behind
           description: >-

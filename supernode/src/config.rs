@@ -232,11 +232,14 @@ common::settings! {
     pub struct Placement {
         /// A cluster gets no new files once its chunks take this percentage of the space that they could use.
         pub high_water_percent: u32 = 90,
+        /// Once a cluster has used this percentage of its room below the high-water mark, old files move to other
+        /// clusters of its site until the figure is 10 points lower. 0: never.
+        pub rebalance_percent: u32 = 95,
         /// A cluster whose last report is older than this receives no new files.
         pub cluster_silence_max: Span = Span::seconds(5),
         /// After a cluster has been silent for this long, its replicated files get another copy in an available
         /// cluster.
-        pub cluster_dead_after: Span = Span::seconds(3600),
+        pub cluster_dead_after: Span = Span::seconds(24 * 3600),
     }
 }
 
@@ -481,6 +484,11 @@ impl Config {
         )?;
         SECTION.require(limits.page_rows_max >= PAGE_ROWS_MIN, "limits.page_rows_max", "write at least 5000")?;
         SECTION.require(
+            matches!(self.placement.rebalance_percent, 0 | 20..=100),
+            "placement.rebalance_percent",
+            "write a percentage from 20 to 100, or 0",
+        )?;
+        SECTION.require(
             (1..=100).contains(&self.placement.high_water_percent),
             "placement.high_water_percent",
             "write a percentage from 1 to 100",
@@ -534,6 +542,7 @@ mod tests {
             ("limits.page_rows_max", |config| config.limits.page_rows_max = 1),
             ("limits.password_checks_max", |config| config.limits.password_checks_max = 0),
             ("join", |config| config.join = vec!["a:1".to_owned(), "a:1".to_owned()]),
+            ("placement.rebalance_percent", |config| config.placement.rebalance_percent = 10),
             ("placement.high_water_percent", |config| {
                 config.placement.high_water_percent = 101;
             }),

@@ -182,6 +182,8 @@ fn set_replication_metrics(metrics: &ReplicationMetrics, context: &Context) {
         metrics.lag.set([], overview.lag_millis(context.now()).unwrap_or(0) as f64 / 1000.0);
         metrics.files_lost.set([], overview.files(TaskKind::Lost) as f64);
         metrics.files_unverified.set([], overview.files(TaskKind::Verify) as f64);
+        metrics.files_misplaced.set([], overview.files_misplaced() as f64);
+        metrics.files_rebalancing.set([], overview.files_rebalancing() as f64);
     }
 }
 

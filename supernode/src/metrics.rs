@@ -192,6 +192,10 @@ server::metrics! {
         files_lost: ReadGauge = "dbfs_replication_files_lost",
         /// Files that keep a surplus copy until their other copies are verified. It stays while those are unreadable.
         files_unverified: ReadGauge = "dbfs_replication_files_unverified",
+        /// Files with a copy outside their bucket's place.
+        files_misplaced: ReadGauge = "dbfs_replication_files_misplaced",
+        /// Files that are moving out of a nearly full cluster.
+        files_rebalancing: ReadGauge = "dbfs_replication_files_rebalancing",
     }
 }
 

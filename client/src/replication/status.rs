@@ -34,6 +34,15 @@ pub struct ReplicationStatus {
     /// The number of files with a surplus copy. That copy is kept until all clusters of the file report to the
     /// supernodes, and the other copies have been read.
     pub files_surplus: u64,
+    /// The number of files with a copy outside their bucket's place, except those that were moved to a tier.
+    pub files_misplaced: u64,
+    /// The number of files that are moving out of a nearly full cluster.
+    pub files_rebalancing: u64,
+    /// The names of up to 100 replicated buckets whose older files may have all copies in one site, although they may
+    /// use several.
+    pub buckets_in_one_site: Vec<String>,
+    /// Why files do not move, with the remedies.
+    pub move_problems: Vec<String>,
     /// Whether existing files are being checked or read after a change. If so, the counts may still grow.
     pub scanning: bool,
     /// The recent copy rate of all clusters together.
@@ -59,9 +68,9 @@ pub struct ReplicationStatus {
 }
 
 impl ReplicationStatus {
-    /// Whether every file that is not lost is in as many clusters as its bucket requires.
+    /// Whether every file that is not lost is in as many clusters as its bucket requires, and only in its place.
     pub const fn is_caught_up(&self) -> bool {
-        self.files_behind == 0 && !self.scanning
+        self.files_behind == 0 && self.files_misplaced == 0 && !self.scanning
     }
 
     /// Whether `cluster` is draining or drained.
@@ -128,6 +137,10 @@ impl From<names::ReplicationStatus> for ReplicationStatus {
             oldest_age: wire.oldest_age_millis.map(Duration::from_millis),
             files_lost: wire.files_lost,
             files_surplus: wire.files_surplus,
+            files_misplaced: wire.files_misplaced,
+            files_rebalancing: wire.files_rebalancing,
+            buckets_in_one_site: wire.buckets_in_one_site,
+            move_problems: wire.move_problems,
             scanning: wire.scanning,
             bytes_per_second: ByteCount::new(wire.bytes_per_second),
             bytes_per_second_max: wire.bytes_per_second_max.map(ByteCount::new),

@@ -2,11 +2,13 @@
 //!
 //! Invariant (P6): a location is released only if enough intact locations remain to satisfy the policy. Their clusters
 //! must be reporting and not draining, and must have read them. A silent cluster's location is never released. Once the
-//! cluster is dead, another cluster receives an additional copy.
+//! cluster is dead, another cluster receives an additional copy. The remaining locations span as many failure domains
+//! as all locations did, as far as the policy and the bucket's place permit.
 //!
 //! The state machine calls this code, so a change in its results needs a new feature level.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 /// How a bucket's files are spread over clusters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,11 +30,21 @@ impl ClusterPolicy {
     }
 }
 
+/// The copies that one version needs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Demand {
+    pub(crate) clusters: u32,
+    /// The failure domains that they must span, if there are so many. `None`: further domains are only preferred.
+    pub(crate) domains: Option<u32>,
+    /// Whether a publication waits for them. A copy in a domain that has one is then no substitute, even for a while.
+    pub(crate) is_held: bool,
+}
+
 /// A cluster that is not retired, in relation to one version.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Candidate<'a, Id> {
     pub(crate) id: Id,
-    pub(crate) site: &'a str,
+    pub(crate) domain: &'a str,
     pub(crate) reports: bool,
     /// Whether it has been silent for so long that its copies are supplemented.
     pub(crate) dead: bool,
@@ -42,6 +54,14 @@ pub(crate) struct Candidate<'a, Id> {
     pub(crate) content: CopyState,
     /// Whether it stores, or is about to receive, another part of the same object.
     pub(crate) has_sibling: bool,
+    /// Whether the bucket's place lets it store the version.
+    pub(crate) is_allowed: bool,
+    /// Whether a copy there is expected to survive as many failures as the copies that must leave their clusters.
+    pub(crate) is_tolerant: bool,
+    /// Whether its copy is the first to be released, although it counts.
+    pub(crate) is_released_first: bool,
+    /// Higher for a later copy.
+    pub(crate) sequence: u64,
 }
 
 /// The state of the version in one cluster, worst first.
@@ -75,39 +95,85 @@ pub(crate) enum NextStep<Id> {
     Lost,
 }
 
+/// The copies of a move. Each of the `new` ones must survive as many failures as each of the `old` ones.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Replacement<Id> {
+    pub(crate) old: Vec<Id>,
+    pub(crate) new: Vec<Id>,
+}
+
 impl<Id> Candidate<'_, Id> {
+    pub(crate) const fn may_keep_copy(&self) -> bool {
+        self.is_allowed && !self.draining
+    }
+
+    pub(crate) fn has_copy(&self) -> bool {
+        self.content != CopyState::Absent
+    }
+
     fn counts_as_copy(&self) -> bool {
-        self.content == CopyState::Intact && !self.draining
+        self.content == CopyState::Intact && self.may_keep_copy()
     }
 }
 
+/// Whether `wanted` intact copies exist, although some may be in clusters that they must leave.
+pub(crate) fn has_enough_copies<Id>(clusters: &[Candidate<'_, Id>], wanted: u32) -> bool {
+    clusters.iter().filter(|one| one.content == CopyState::Intact && !one.dead).count() >= wanted as usize
+}
+
+fn domains<'a, 'b: 'a, Id: 'a>(clusters: impl Iterator<Item = &'a Candidate<'b, Id>>) -> BTreeSet<&'b str> {
+    clusters.map(|one| one.domain).collect()
+}
+
+fn required_domains<Id>(clusters: &[Candidate<'_, Id>], demand: Demand) -> usize {
+    let Some(least) = demand.domains else { return 0 };
+    let present = domains(clusters.iter().filter(|one| one.has_copy())).len();
+    // A drain is no order to give up a domain.
+    let possible = domains(clusters.iter().filter(|one| one.is_allowed && (!one.draining || one.has_copy()))).len();
+    present.max(least as usize).min(possible).min(demand.clusters as usize)
+}
+
 /// `chance` is a uniformly distributed number that chooses between equally suitable clusters.
-pub(crate) fn next_step<Id: Copy + Eq>(clusters: &[Candidate<'_, Id>], wanted: u32, chance: u64) -> NextStep<Id> {
-    let holders = || clusters.iter().filter(|one| one.content != CopyState::Absent);
+pub(crate) fn next_step<Id: Copy + Eq>(clusters: &[Candidate<'_, Id>], demand: Demand, chance: u64) -> NextStep<Id> {
+    let holders = || clusters.iter().filter(|one| one.has_copy());
     let Some(source) = holders().max_by_key(|one| (one.reports, one.content)).map(|one| one.id) else {
         return NextStep::Lost;
     };
-    let wanted = wanted.max(1) as usize;
+    let copy_to =
+        |target: Option<Id>| target.map_or(NextStep::NoTarget { source }, |target| NextStep::Copy { source, target });
+    let wanted = demand.clusters.max(1) as usize;
+    let required = required_domains(clusters, demand);
     // Without a source, a copy in a dead cluster cannot be supplemented.
     let has_source = holders().any(|one| !one.dead);
     let counted: Vec<_> = holders().filter(|one| one.counts_as_copy() && !(one.dead && has_source)).collect();
+    let eligible = || clusters.iter().filter(|one| one.may_keep_copy() && !one.counts_as_copy());
     if counted.len() < wanted {
-        let target = choose_target(clusters, &counted, chance);
-        return target.map_or(NextStep::NoTarget { source }, |target| NextStep::Copy { source, target });
+        // A missing copy goes to any available cluster, and to another domain later. A move can wait for that domain.
+        let used = domains(counted.iter().copied());
+        let insists = used.len() < required && (demand.is_held || has_enough_copies(clusters, demand.clusters));
+        return copy_to(choose_target(eligible().collect(), &used, insists, chance));
+    }
+    let used = domains(holders().filter(|one| one.counts_as_copy()));
+    if used.len() < required {
+        let elsewhere = eligible().filter(|one| !used.contains(one.domain));
+        return copy_to(choose_target(elsewhere.collect(), &used, true, chance));
     }
     if holders().count() == wanted {
         return NextStep::Release(Vec::new());
     }
     let mut kept: Vec<_> = counted.into_iter().filter(|one| one.reports).collect();
-    if kept.len() < wanted {
+    if kept.len() < wanted || domains(kept.iter().copied()).len() < required {
         return NextStep::KeepSurplus;
     }
-    // Start at a pseudo-random cluster, so that the kept locations of different files are spread over the clusters.
+    // Start at a pseudo-random cluster, which decides between equals.
     let first = (chance % kept.len() as u64) as usize;
     kept.rotate_left(first);
     while kept.len() > wanted {
-        let in_site = |site| kept.iter().filter(|one| one.site == site).count();
-        let most_redundant = kept.iter().min_by_key(|one| Reverse(in_site(one.site))).map(|one| one.id);
+        let redundancy = |one: &Candidate<'_, Id>| {
+            let in_domain = kept.iter().filter(|other| other.domain == one.domain).count();
+            (in_domain > 1, one.is_released_first, in_domain, one.sequence)
+        };
+        let most_redundant = kept.iter().min_by_key(|one| Reverse(redundancy(one))).map(|one| one.id);
         kept.retain(|one| Some(one.id) != most_redundant);
     }
     NextStep::Release(holders().map(|one| one.id).filter(|id| kept.iter().all(|one| one.id != *id)).collect())
@@ -115,22 +181,50 @@ pub(crate) fn next_step<Id: Copy + Eq>(clusters: &[Candidate<'_, Id>], wanted: u
 
 /// The step that precedes the release of the `surplus` locations, which [`next_step`] has chosen.
 pub(crate) fn step_before_release<Id: Copy + Eq>(clusters: &[Candidate<'_, Id>], surplus: &[Id]) -> NextStep<Id> {
-    let reporting = clusters.iter().filter(|one| one.content != CopyState::Absent && one.reports);
+    let reporting = clusters.iter().filter(|one| one.has_copy() && one.reports);
     let (surplus, kept): (Vec<Id>, Vec<Id>) = reporting.map(|one| one.id).partition(|id| surplus.contains(id));
     if surplus.is_empty() { NextStep::KeepSurplus } else { NextStep::Verify { kept, surplus } }
 }
 
-/// Prefers an available cluster, then a site without a copy, then a cluster with a damaged copy, because the intact
-/// chunks of that copy need not cross the network, then a cluster with another part of the object. Breaks ties by a
-/// weighted random choice.
-fn choose_target<Id: Copy>(clusters: &[Candidate<'_, Id>], counted: &[&Candidate<'_, Id>], chance: u64) -> Option<Id> {
+/// Compares the `kept` locations with as many of the oldest intact ones. `old` is empty if no copy has moved.
+pub(crate) fn replacement<Id: Copy + Eq>(
+    clusters: &[Candidate<'_, Id>],
+    kept: &[Id],
+    surplus: &[Id],
+) -> Replacement<Id> {
+    let mut intact = Vec::from_iter(clusters.iter().filter(|one| one.content == CopyState::Intact));
+    intact.sort_by_key(|one| one.sequence);
+    let oldest = Vec::from_iter(intact.iter().take(kept.len()).map(|one| one.id));
+    Replacement {
+        old: surplus.iter().copied().filter(|id| oldest.contains(id)).collect(),
+        new: kept.iter().copied().filter(|id| !oldest.contains(id)).collect(),
+    }
+}
+
+/// Prefers a domain that is not `used` if the caller `insists`, then a tolerant cluster, then an available one, then a
+/// domain that is not used, then a cluster with a damaged copy, because the intact chunks of that copy need not cross
+/// the network, then a cluster with another part of the object. Breaks ties by a weighted random choice.
+fn choose_target<Id: Copy>(
+    eligible: Vec<&Candidate<'_, Id>>,
+    used: &BTreeSet<&str>,
+    insists: bool,
+    chance: u64,
+) -> Option<Id> {
     let rank = |one: &Candidate<'_, Id>| {
-        (one.weight > 0, counted.iter().all(|held| held.site != one.site), one.content, one.has_sibling)
+        let is_elsewhere = !used.contains(one.domain);
+        (
+            insists && is_elsewhere,
+            one.is_tolerant && !one.dead,
+            one.weight > 0,
+            is_elsewhere,
+            one.content,
+            one.has_sibling,
+        )
     };
-    let eligible = clusters.iter().filter(|one| !one.draining && !one.counts_as_copy());
-    let best_rank = eligible.clone().map(rank).max()?;
-    let best = eligible.filter(|one| rank(one) == best_rank).map(|one| (one.id, u64::from(one.weight.max(1))));
-    let mut left = chance % best.clone().map(|(_, weight)| weight).sum::<u64>();
+    let best_rank = eligible.iter().copied().map(rank).max()?;
+    let best = eligible.into_iter().filter(|one| rank(one) == best_rank);
+    let best = Vec::from_iter(best.map(|one| (one.id, u64::from(one.weight.max(1)))));
+    let mut left = chance % best.iter().map(|(_, weight)| weight).sum::<u64>();
     for (id, weight) in best {
         if left < weight {
             return Some(id);
@@ -141,51 +235,4 @@ fn choose_target<Id: Copy>(clusters: &[Candidate<'_, Id>], counted: &[&Candidate
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::core::next_step::CopyState::{Absent, Damaged, Intact};
-
-    fn cluster(id: u8, site: &str, content: CopyState) -> Candidate<'_, u8> {
-        Candidate { id, site, reports: true, dead: false, draining: false, weight: 10, content, has_sibling: false }
-    }
-
-    #[test]
-    fn copies_go_to_another_site_in_proportion_to_the_weights() {
-        let strong = Candidate { weight: 30, ..cluster(4, "west", Absent) };
-        let clusters = [cluster(1, "east", Intact), cluster(2, "east", Absent), cluster(3, "west", Absent), strong];
-        let share = |target| {
-            (0..400).filter(|chance| next_step(&clusters, 2, *chance) == NextStep::Copy { source: 1, target }).count()
-        };
-        assert_eq!([2, 3, 4].map(share), [0, 100, 300]);
-    }
-
-    #[test]
-    fn releasing_a_surplus_location_keeps_both_sites() {
-        let clusters = [cluster(1, "east", Intact), cluster(2, "west", Intact), cluster(3, "east", Intact)];
-        for chance in 0..3 {
-            assert!(matches!(next_step(&clusters, 2, chance), NextStep::Release(ids) if ids == [1] || ids == [3]));
-        }
-    }
-
-    #[test]
-    fn no_combination_of_states_releases_a_needed_location() {
-        let state = |id, n: usize| Candidate {
-            reports: n & 1 == 0,
-            draining: n & 2 == 0,
-            ..cluster(id, "", [Absent, Damaged, Intact][n % 12 / 4])
-        };
-        let mut releases = 0;
-        for (n, wanted) in (0..12 * 12 * 12).flat_map(|n| [(n, 1), (n, 2)]) {
-            let clusters = [state(1, n), state(2, n / 12), state(3, n / 144)];
-            if let NextStep::Release(ids) = next_step(&clusters, wanted, n as u64)
-                && !ids.is_empty()
-            {
-                let kept = clusters.iter().filter(|one| !ids.contains(&one.id));
-                let safe = kept.filter(|one| one.content == Intact && one.reports && !one.draining);
-                assert_eq!(safe.count(), wanted as usize, "{clusters:?}");
-                releases += 1;
-            }
-        }
-        assert!(releases > 100);
-    }
-}
+mod tests;

@@ -12,10 +12,13 @@ use server::background::Step;
 
 use crate::context::Context;
 use crate::context::memory::cluster_reports::ReportView;
+use crate::core::layout::Layout;
 use crate::model::clusters::condition::ClusterCondition;
+use crate::model::clusters::observation::Observation;
 use crate::model::clusters::overview::Overview;
 use crate::model::clusters::reconcile::Reconciler;
 use crate::model::clusters::{location, scan};
+use crate::replication::rebalance::is_nearly_full;
 
 /// Versions per command. The limit is small, so that the command does not delay requests.
 const VERSIONS_PER_STEP: u32 = 500;
@@ -29,16 +32,22 @@ pub(crate) async fn plan(context: Arc<Context>, epoch: Epoch) -> Result<Step, Rp
     let is_unavailable = |cluster: &ClusterCondition| {
         cluster.weight == 0 || context.reports.silence(epoch, cluster.id) > context.policy().silence_max
     };
-    if !overview.is_active() && !overview.clusters.iter().any(is_unavailable) {
+    context.reports.enter_epoch(epoch);
+    let reports = context.reports.all(context.policy());
+    let crosses_threshold = |cluster: &ClusterCondition| {
+        let was_full = overview.observation(cluster).nearly_full;
+        overview.enforces_sites && is_nearly_full(&context, reports.get(&cluster.id), was_full) != was_full
+    };
+    if !overview.is_active() && !overview.clusters.iter().any(|one| is_unavailable(one) || crosses_threshold(one)) {
         return Ok(Step::Idle);
     }
-    context.reports.enter_epoch(epoch);
     let age_max = context.clock.now().since(*context.copies.changed_at.lock()).min(SILENCE_MAX);
-    let reports = context.reports.all(context.policy());
     let (mut conditions, mut scans) = (Vec::new(), overview.scanning);
     for known in &overview.clusters {
         let report = reports.get(&known.id);
-        let mut seen = observe(&context, epoch, known, report).await?;
+        let recorded = overview.observation(known);
+        let mut seen = observe(&context, epoch, known, recorded, report).await?;
+        let has_news = overview.enforces_sites && add_observation(&context, &mut seen, recorded, report);
         seen.dead &= overview.verifies_copies;
         if overview.scanning && !overview.verifies_copies {
             // The scan may not have reached a surplus location yet, which this report would release.
@@ -48,7 +57,11 @@ pub(crate) async fn plan(context: Arc<Context>, epoch: Epoch) -> Result<Step, Rp
         // since the administrator's last change.
         scans &= seen.damaged.is_empty() && (!seen.reports || report.is_some_and(|report| report.age < age_max));
         let has_other_load = seen.weight.abs_diff(known.weight) > seen.weight.min(known.weight) / 2;
-        if (seen.reports, seen.dead) != (known.reports, known.dead) || has_other_load || !seen.damaged.is_empty() {
+        if (seen.reports, seen.dead) != (known.reports, known.dead)
+            || has_other_load
+            || has_news
+            || !seen.damaged.is_empty()
+        {
             conditions.push(seen);
         }
     }
@@ -57,7 +70,7 @@ pub(crate) async fn plan(context: Arc<Context>, epoch: Epoch) -> Result<Step, Rp
     }
     if scans || !conditions.is_empty() {
         let scan_limit = if scans { VERSIONS_PER_STEP } else { 0 };
-        let command = log::PlanCopies { conditions, scan_limit, verdicts: Vec::new() };
+        let command = log::PlanCopies { conditions, scan_limit, ..Default::default() };
         context.propose_in(epoch, Command::PlanCopies(command)).await?;
         context.copies.backlog_changed.notify_waiters();
     }
@@ -73,17 +86,32 @@ async fn scan_releases_unread(context: &Context) -> Result<bool, RpcError> {
     context.scan_local(read).await
 }
 
+/// Adds the cluster's layout and fullness to `seen`. Returns whether committing it would change `recorded`.
+fn add_observation(
+    context: &Context,
+    seen: &mut log::ClusterCondition,
+    recorded: Observation,
+    report: Option<&ReportView>,
+) -> bool {
+    let layout = report.map(|report| Layout::of(&report.status)).filter(|layout| *layout != recorded.layout());
+    seen.layout = layout.map(|Layout { nodes, hosts, zones }| log::ClusterLayout { nodes, hosts, zones });
+    seen.nearly_full = is_nearly_full(context, report, recorded.nearly_full);
+    layout.is_some() || seen.nearly_full != recorded.nearly_full || seen.reports == recorded.silent_since.is_some()
+}
+
 async fn observe(
     context: &Context,
     epoch: Epoch,
     known: &ClusterCondition,
+    recorded: Observation,
     report: Option<&ReportView>,
 ) -> Result<log::ClusterCondition, RpcError> {
     let silent = log::ClusterCondition { cluster_id: known.id.bytes().to_vec().into(), ..Default::default() };
     let silence = context.reports.silence(epoch, known.id);
     if silence > context.policy().silence_max {
-        // A new leader measures the silence from its own start.
-        let dead = known.dead || silence > context.config.placement.cluster_dead_after.get();
+        // A new leader measures `silence` from its own start.
+        let committed = recorded.silent_since.map_or(Duration::ZERO, |since| context.now().since(since));
+        let dead = known.dead || silence.max(committed) > context.config.placement.cluster_dead_after.get();
         return Ok(log::ClusterCondition { dead, ..silent });
     }
     let Some(report) = report else {

@@ -9,6 +9,9 @@
 pub(crate) mod api;
 pub(crate) mod apply;
 pub(crate) mod background;
+mod measure;
+pub(crate) mod rebalance;
+pub(crate) mod survey;
 pub(crate) mod verify;
 
 #[cfg(test)]

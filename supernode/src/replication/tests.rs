@@ -1,5 +1,6 @@
 //! Tests cross-cluster replication. The clusters are simulated, and store whatever the names group publishes.
 
+mod sites;
 mod slots;
 mod verification;
 
@@ -29,6 +30,8 @@ use crate::uploads::read::stranded;
 
 const NAMES: [&str; 3] = ["alpha", "beta", "gamma"];
 const IDS: [[u8; 16]; 3] = [ALPHA, [0xb2; 16], [0xc3; 16]];
+
+const PLACES: [&[&str]; 4] = [&[], &["paris"], &["lyon"], &["beta", "lyon"]];
 
 fn number(at: usize) -> ClusterNumber {
     ClusterNumber::new(at as u64 + 1)
@@ -74,7 +77,7 @@ impl World {
 
     fn observe(&mut self, at: usize, seen: log::ClusterCondition) {
         let conditions = vec![log::ClusterCondition { cluster_id: IDS[at].to_vec().into(), ..seen }];
-        let command = log::PlanCopies { conditions, scan_limit: 2, verdicts: Vec::new() };
+        let command = log::PlanCopies { conditions, scan_limit: 2, ..Default::default() };
         self.group.run(Command::PlanCopies(command)).unwrap();
     }
 
@@ -83,9 +86,11 @@ impl World {
         let tables = &self.group.tables;
         let reconciler = Reconciler::new(tables, self.group.time()).unwrap();
         let mut verdicts = Vec::new();
-        for task in backlog::verifications(tables, Position::default(), 1000).unwrap() {
-            let mut verdict = log::CopyVerdict { version: task.version.get(), ..Default::default() };
-            for location in reconciler.locations_to_verify(task.version).unwrap() {
+        for task in backlog::of_kind(tables, TaskKind::Verify, Position::default(), 1000).unwrap() {
+            let needs = reconciler.verification(task.version).unwrap();
+            let replaced = needs.replaced.iter().map(|location| location.stored_as.get()).collect();
+            let mut verdict = log::CopyVerdict { version: task.version.get(), replaced, ..Default::default() };
+            for location in needs.kept {
                 let is_rotten = rotten.map(number) == Some(location.cluster);
                 let list = if is_rotten { &mut verdict.damaged } else { &mut verdict.intact };
                 list.push(location.stored_as.get());
@@ -173,7 +178,7 @@ impl World {
         let (at, path) = (random.below(3) as usize, format!("/ada/{}", random.below(4)));
         let chosen = random.below(pending.len().max(1) as u64) as usize;
         self.group.now += random.below(300);
-        match random.below(44) {
+        match random.below(48) {
             0..6 => pending.extend(self.upload(at, &path)),
             6..12 => pending.extend(self.copy(at)),
             12..27 if !pending.is_empty() => {
@@ -192,6 +197,8 @@ impl World {
             33 => drop(self.change(Change::CancelDrain(NAMES[at].into()))),
             34 if at == 2 && random.below(3) == 0 => assert_eq!(self.group.retire("root", "gamma"), "ok"),
             40 => self.report_dead(at),
+            44 => self.set_place(PLACES[random.below(4) as usize]),
+            45..48 => self.rebalance(random.below(30), at, random.below(3) as usize),
             41..44 => self.verify((random.below(4) == 0).then_some(at)),
             _ => self.report(at, random.below(5) > 0, (0..10).map(|_| random.below(100)).collect()),
         }
@@ -203,10 +210,13 @@ fn random_histories_neither_lose_nor_leak_locations() {
     let (random, mut replicated) = (Random::seeded(dbfs_tests::seed(1)), 0);
     for _ in 0..20 {
         let (mut world, mut pending) = (World::new(TestGroup::new(), 3), Vec::new());
+        world.set_sites(["paris", "paris", "lyon"]);
+        world.assign_site(0);
         for _ in 0..250 {
             world.apply_random_event(&random, &mut pending);
             world.check();
         }
+        world.set_place(&[]);
         NAMES.iter().for_each(|name| drop(world.change(Change::CancelDrain((*name).into()))));
         assert_eq!(world.set_policy(2, false), "ok");
         pending.iter().for_each(|sealed| drop(world.publish(sealed)));
@@ -221,8 +231,11 @@ fn random_histories_neither_lose_nor_leak_locations() {
                 matches!((need, &live[..]), (None, [false, false]) | (Some(TaskKind::Lost), [])),
                 "{need:?} {locations:?}"
             );
+            let is_in_lyon = locations.iter().any(|it| it.cluster == number(2));
+            assert!(is_in_lyon || !world.is_member(number(2)), "{locations:?}");
             replicated += usize::from(need.is_none());
         }
+        assert_eq!(world.group.count("departures"), 0);
         world.group.check_accounts();
     }
     assert!(replicated > 50, "{replicated}");

@@ -18,6 +18,7 @@ use crate::model::audit::event::{Event, Topic};
 use crate::model::buckets::tier_ownership;
 use crate::model::buckets::tier_table::{self, Tier};
 use crate::model::buckets::update::Update;
+use crate::model::clusters::{scan, spread};
 use crate::model::command::{ApplyResult, Audit, DONE, Declaration, Effects, LogCommand, RpcReply, largest};
 use crate::model::counter::{TIER_ADDED, TIER_POLICY, TIER_VERIFY};
 use crate::model::error::ApplyError;
@@ -68,6 +69,10 @@ impl LogCommand for log::ChangeTiers {
             }
             ValidatedChange::Remove(tier) => {
                 tier_table::clear_policies(tables, tier.id)?;
+                // The files that return from the tier must then move to their bucket's place.
+                if !spread::buckets_with_place(tables)?.is_empty() {
+                    scan::restart(tables)?;
+                }
                 tier_table::set(tables, &Tier { removing: true, ..tier })?;
             }
             ValidatedChange::Verify(tier) => {

@@ -31,7 +31,7 @@ const RATE_MIN: ByteCount = ByteCount::mib(1);
 pub enum Verb {
     /// Shows the files and bytes that wait for a copy, the age of the oldest, the rate and the ETA (admin)
     Status {
-        /// First wait until no file is behind (waiting for a copy)
+        /// First wait until no file is behind (waiting for a copy) or outside its bucket's place
         #[arg(long)]
         wait: bool,
         /// Also list the files that are behind or lost
@@ -118,8 +118,8 @@ pub(super) async fn wait_until(
     let _display = ProgressDisplay::start(console, clock, move || shown.borrow().clone());
     let mut pause = POLL_FIRST;
     while !is_done(&status) {
-        let blocked = status.routes.iter().find(|route| !route.problem.is_empty());
-        let problem = blocked.map(|route| format!("; {}", route.problem)).unwrap_or_default();
+        let mut problems = status.routes.iter().map(|route| &route.problem).chain(&status.move_problems);
+        let problem = problems.find(|it| !it.is_empty()).map(|it| format!("; {it}")).unwrap_or_default();
         progress.send_modify(|reading| reading.name = format!("waiting: {}{problem}", summarize(&status)));
         clock.sleep(pause).await;
         pause = (pause * 2).min(POLL_MAX);
@@ -140,7 +140,11 @@ pub(super) fn summarize(status: &ReplicationStatus) -> String {
     let oldest = human::span(status.oldest_age.unwrap_or_default());
     let eta = status.eta.map_or_else(|| "unknown".to_owned(), human::span);
     let scanning = if status.scanning { "; still checking existing files" } else { "" };
-    format!("{behind}, oldest {oldest}, {}/s, ETA {eta}{scanning}", status.bytes_per_second)
+    let misplaced = match status.files_misplaced {
+        0 => String::new(),
+        files => format!("; {} outside the bucket's place", human::count(files, "file")),
+    };
+    format!("{behind}, oldest {oldest}, {}/s, ETA {eta}{misplaced}{scanning}", status.bytes_per_second)
 }
 
 fn describe_limit(rate: Option<ByteCount>) -> String {
@@ -159,10 +163,18 @@ fn print_status(console: &Console, status: &ReplicationStatus) -> Result<(), Fai
         (status.files_lost, "lost with a retired cluster"),
         (status.files_blocking_drain, "cannot be drained: the content is lost (see `dbfs heal write-off`)"),
         (status.files_surplus, "with a surplus copy, which is kept until all clusters report and the rest are read"),
+        (status.files_rebalancing, "moving out of a nearly full cluster"),
     ];
     for (files, state) in exceptions.into_iter().filter(|(files, _)| *files > 0) {
         console.line(&format!("{} {state}", human::count(files, "file")))?;
     }
+    for bucket in &status.buckets_in_one_site {
+        console.line(&human::plain(&format!(
+            "older files of bucket {bucket} may have all copies in one site: \
+             to spread them, repeat `dbfs bucket set {bucket} --clusters N`"
+        )))?;
+    }
+    status.move_problems.iter().try_for_each(|problem| console.line(&human::plain(problem)))?;
     let row = |route: &Route| {
         let ends = format!("{} -> {}", route.source, route.target.as_deref().unwrap_or("(none)"));
         vec![ends, human::count(route.files, "file"), route.size.to_string(), human::plain(&route.problem)]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::ids::ClusterId;
+use common::ids::{ClusterId, VersionId};
 use common::time::Instant;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -19,6 +19,14 @@ const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
 const ERROR_LIFETIME: Duration = Duration::from_secs(60);
 const ERROR_CHARS_MAX: usize = 300;
 
+#[derive(Clone, Copy, Default)]
+pub(crate) struct LastRound {
+    /// The search for files continues after this version.
+    pub(crate) after: VersionId,
+    /// The size of the files that were moving when the round ended.
+    pub(crate) moving_bytes: u64,
+}
+
 #[derive(Default)]
 pub(crate) struct CopyProgress {
     /// Wakes the clusters' polls when the backlog may have changed.
@@ -31,6 +39,10 @@ pub(crate) struct CopyProgress {
     pub(crate) overview: Mutex<Option<Overview>>,
     /// Guards the first pending verification that the clusters are asked about.
     pub(crate) verifying_from: Mutex<Position>,
+    /// Guards the same for the pending surveys.
+    pub(crate) surveying_from: Mutex<Position>,
+    /// Guards the last round of rebalancing for each nearly full cluster.
+    pub(crate) rebalanced: Mutex<BTreeMap<ClusterId, LastRound>>,
     /// Guards the number of bytes that the target clusters received in each recent second.
     samples: Mutex<VecDeque<(Instant, u64)>>,
     /// Guards the last error of each target cluster.

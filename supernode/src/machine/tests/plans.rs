@@ -34,6 +34,7 @@ const SMALL: &[&str] = &[
     "kv_dropped",
     "backlog_totals",
     "holder_totals",
+    "departure_totals",
     "signing_keys",
     "counters",
     "names_schema",

@@ -29,7 +29,7 @@ use crate::model::buckets::restrictions::{self, Restrictions};
 use crate::model::buckets::settings::{self, Configuration};
 use crate::model::buckets::tier_table::{self, Policy};
 use crate::model::buckets::{kv_store, place_setting};
-use crate::model::clusters::{condition, place, policy, scan};
+use crate::model::clusters::{condition, place, policy, scan, spread};
 use crate::model::error::ApplyError;
 use crate::model::fields::check_more_entries;
 use crate::model::snapshots::snapshot::View;
@@ -55,6 +55,8 @@ pub(crate) struct Update {
     copies: Option<u32>,
     clusters: Option<ClusterPolicy>,
     place: Option<Place>,
+    /// Whether the existing files are spread over the present sites.
+    spreads_files: bool,
     tier: Option<Option<Policy>>,
     settings: Option<Configuration>,
 }
@@ -70,6 +72,7 @@ impl Update {
             copies: None,
             clusters: None,
             place: None,
+            spreads_files: false,
             tier: None,
             settings: None,
         }
@@ -156,6 +159,7 @@ impl Update {
             return Err(Refusal::invalid(ErrorCode::Clusters, message).hint(hint).into());
         }
         self.clusters = Some(ClusterPolicy { clusters, sync: config.cluster_sync.unwrap_or(current.sync) });
+        self.spreads_files |= config.clusters > Some(1);
         Ok(())
     }
 
@@ -170,6 +174,7 @@ impl Update {
             }
             place_setting::check_names(&new, &clusters)?;
             self.place = (new != current).then_some(new);
+            self.spreads_files = true;
         }
         let count_before = policy::of(tables, self.bucket.id)?.clusters;
         let count = config.clusters.unwrap_or(count_before);
@@ -293,7 +298,14 @@ impl Update {
         if let Some(new) = &self.place {
             place_setting::replace(tables, id, new)?;
         }
+        if self.spreads_files && spread::renew(tables, id)? {
+            scan::restart(tables)?;
+        }
         if let Some(new) = self.tier {
+            // The files that return from a tier must then move to the bucket's place.
+            if !place::of(tables, id)?.is_anywhere() {
+                scan::restart(tables)?;
+            }
             tier_table::set_policy(tables, id, new.map(|policy| Policy { bucket: id, ..policy }))?;
         }
         let Some(new) = self.settings else { return Ok(()) };

@@ -29,8 +29,12 @@ pub(crate) enum TaskKind {
     Lost,
     /// A surplus location waits until the other locations have been read.
     Verify,
+    /// A copy that replaces an intact one, for a bucket's place or for rebalancing.
+    Move,
+    /// A location outside its bucket's place waits until its cluster has said whether it was moved to a tier.
+    Survey,
 }
-raft_server::coded_column!(TaskKind { Copy = 1, Release = 2, Lost = 3, Verify = 4 });
+raft_server::coded_column!(TaskKind { Copy = 1, Release = 2, Lost = 3, Verify = 4, Move = 5, Survey = 6 });
 
 impl TaskKind {
     pub(crate) const fn lacks_copy(self) -> bool {
@@ -109,7 +113,8 @@ pub(crate) fn slots(tables: &Connection) -> rusqlite::Result<u32> {
     Ok(if level_of_tables(tables)? >= levels::SITES { SLOTS_MAX } else { 0 })
 }
 
-/// The copies that `target` may begin now, if it has that many `slots`.
+/// The copies that `target` may begin now, if it has that many `slots`. Moves come last, and leave some slots free for
+/// missing copies.
 pub(crate) fn due(
     tables: &Connection,
     target: ClusterNumber,
@@ -122,16 +127,18 @@ pub(crate) fn due(
         return Ok(Vec::new());
     }
     let query = "SELECT * FROM backlog WHERE target = ?1 AND source = ?2 AND held = ?3 AND due_millis <= ?4
-                 AND upload_id IS NULL ORDER BY due_millis, version_id LIMIT ?5";
+                 AND need = ?6 AND upload_id IS NULL ORDER BY due_millis, version_id LIMIT ?5";
     let (running, mut chosen) = (running(tables, target)?.len(), Vec::new());
-    for (held, slots) in [(true, 2 * slots), (false, slots)] {
+    for (need, held, slots) in
+        [(TaskKind::Copy, true, 2 * slots), (TaskKind::Copy, false, slots), (TaskKind::Move, false, slots * 3 / 4)]
+    {
         let free = slots.saturating_sub(running + chosen.len());
         let mut waiting: Vec<Task> = Vec::new();
         for source in clusters.iter().filter(|one| one.reports) {
             waiting.append(&mut row::all(
                 tables,
                 query,
-                (sql(target), sql(source.number), held, sql(now), free as u32),
+                (sql(target), sql(source.number), held, sql(now), free as u32, sql(need)),
             )?);
         }
         waiting.sort_by_key(|task| (task.due, task.version));
@@ -144,11 +151,11 @@ pub(crate) fn page(tables: &Connection, after: VersionId, limit: u32) -> rusqlit
     row::all(tables, "SELECT * FROM backlog WHERE version_id > ?1 ORDER BY version_id LIMIT ?2", (sql(after), limit))
 }
 
-/// The pending verifications at and after `first`.
-pub(crate) fn verifications(tables: &Connection, first: Position, limit: u32) -> rusqlite::Result<Vec<Task>> {
+/// The tasks of the kind `need` at and after `first`.
+pub(crate) fn of_kind(tables: &Connection, need: TaskKind, first: Position, limit: u32) -> rusqlite::Result<Vec<Task>> {
     let query = "SELECT * FROM backlog WHERE need = ?1 AND (since_millis, version_id) >= (?2, ?3)
                  ORDER BY since_millis, version_id LIMIT ?4";
-    row::all(tables, query, (sql(TaskKind::Verify), sql(first.since), sql(first.version), limit))
+    row::all(tables, query, (sql(need), sql(first.since), sql(first.version), limit))
 }
 
 pub(crate) fn totals(tables: &Connection) -> rusqlite::Result<Vec<Total>> {

@@ -7,6 +7,7 @@ use common::ids::ClusterId;
 use raft_server::row::{self, sql};
 use rusqlite::Connection;
 
+use crate::core::place::Place;
 use crate::model::clusters::cluster::ClusterNumber;
 
 raft_server::row! {
@@ -33,6 +34,14 @@ const REPORTING: u32 = 1;
 const DEAD: u32 = 2;
 
 impl ClusterCondition {
+    pub(crate) fn domain(&self) -> &str {
+        common::site::domain(&self.name, &self.site)
+    }
+
+    pub(crate) fn is_in(&self, place: &Place) -> bool {
+        place.allows(&self.name, &self.site)
+    }
+
     pub(crate) const fn accepts_copies(&self) -> bool {
         self.weight > 0 && !self.draining
     }

@@ -4,16 +4,20 @@ use common::ids::VersionId;
 use common::time::ClusterTime;
 use rusqlite::Connection;
 
+use crate::core::rebalance::Amount;
+use crate::model::buckets::bucket;
 use crate::model::clusters::backlog::{self, TaskKind, Total};
-use crate::model::clusters::cluster::{self, Cluster};
+use crate::model::clusters::cluster::{self, Cluster, ClusterNumber};
 use crate::model::clusters::condition::{self, ClusterCondition};
 use crate::model::clusters::location::Location;
-use crate::model::clusters::{policy, reconcile, scan};
+use crate::model::clusters::observation::{self, Observation};
+use crate::model::clusters::{departure, policy, reconcile, scan, spread};
 use crate::model::counter;
 use crate::model::versions::loss::{self, Cause};
 
 /// Copies of lost content never finish, so they end up among this many oldest pending copies.
 const BLOCKING_COUNTED_MAX: u32 = 1000;
+const BUCKETS_NAMED_MAX: usize = 100;
 
 /// A cluster from which a version can be read.
 #[derive(Clone, Debug)]
@@ -41,16 +45,24 @@ pub(crate) fn sources(tables: &Connection, mut locations: Vec<Location>) -> rusq
 #[derive(Clone, Debug)]
 pub(crate) struct Overview {
     pub(crate) clusters: Vec<ClusterCondition>,
+    pub(crate) observations: Vec<Observation>,
     pub(crate) totals: Vec<Total>,
+    pub(crate) departures: Vec<departure::Total>,
     /// When the oldest pending copy was queued.
     pub(crate) oldest: Option<ClusterTime>,
     pub(crate) replicated_buckets: u64,
     pub(crate) scanning: bool,
     /// False until the upgrade of the supernodes has ended.
     pub(crate) verifies_copies: bool,
+    /// See [`spread::is_enforced`].
+    pub(crate) enforces_sites: bool,
     /// How many of the oldest pending copies out of draining clusters have lost content.
     pub(crate) blocking_drain: u64,
     pub(crate) bytes_per_second_max: Option<u64>,
+    /// The names of the buckets whose files may have all copies in one site. Only from [`Self::read_for_status`].
+    pub(crate) buckets_in_one_site: Vec<String>,
+    /// The names of the nearly full clusters whose files have nowhere to move. Only from [`Self::read_for_status`].
+    pub(crate) without_partner: Vec<String>,
 }
 
 impl Overview {
@@ -59,14 +71,81 @@ impl Overview {
         let is_draining = totals.iter().any(|total| total.draining > 0);
         Ok(Self {
             clusters: condition::all(tables)?,
+            observations: observation::all(tables)?,
             totals,
+            departures: departure::totals(tables)?,
             blocking_drain: if is_draining { count_blocking_drain(tables)? } else { 0 },
             oldest: backlog::oldest(tables)?,
             replicated_buckets: policy::count_replicated(tables)?,
             scanning: scan::is_running(tables)?,
             verifies_copies: reconcile::verifies_copies(tables)?,
+            enforces_sites: spread::is_enforced(tables)?,
             bytes_per_second_max: bytes_per_second_max(tables)?,
+            buckets_in_one_site: Vec::new(),
+            without_partner: Vec::new(),
         })
+    }
+
+    /// Also reads every replicated bucket, which would be too slow for each heartbeat.
+    pub(crate) fn read_for_status(tables: &Connection) -> rusqlite::Result<Self> {
+        let mut overview = Self::read(tables)?;
+        for id in policy::replicated_buckets(tables)? {
+            if overview.buckets_in_one_site.len() < BUCKETS_NAMED_MAX
+                && spread::may_be_in_one_domain(tables, id, policy::of(tables, id)?.clusters, &overview.clusters)?
+            {
+                overview.buckets_in_one_site.extend(bucket::by_id(tables, id)?.map(|bucket| bucket.name));
+            }
+        }
+        let mut without_partner = Vec::new();
+        for full in overview.nearly_full().filter(|_| overview.clusters.len() > 1) {
+            if overview.partners_with_room(tables, full)?.is_empty() {
+                without_partner.push(full.name.clone());
+            }
+        }
+        Ok(Self { without_partner, ..overview })
+    }
+
+    pub(crate) fn observation(&self, cluster: &ClusterCondition) -> Observation {
+        observation::find(&self.observations, cluster.number)
+    }
+
+    /// The clusters that old files should leave for lack of room.
+    pub(crate) fn nearly_full(&self) -> impl Iterator<Item = &ClusterCondition> {
+        self.clusters.iter().filter(|one| !one.draining && self.observation(one).nearly_full)
+    }
+
+    /// The clusters that may take old files from `full`.
+    pub(crate) fn partners_with_room(
+        &self,
+        tables: &Connection,
+        full: &ClusterCondition,
+    ) -> rusqlite::Result<Vec<ClusterCondition>> {
+        let mut partners = Vec::new();
+        for other in self.clusters.iter().filter(|one| !self.observation(one).nearly_full) {
+            if spread::are_partners(tables, full, other)? {
+                partners.push(other.clone());
+            }
+        }
+        Ok(partners)
+    }
+
+    pub(crate) fn files_misplaced(&self) -> u64 {
+        self.departing(|total| total.misplaced).files + self.files(TaskKind::Survey)
+    }
+
+    pub(crate) fn files_rebalancing(&self) -> u64 {
+        self.departing(|total| total.source != ClusterNumber::NONE).files
+    }
+
+    /// The files that keep an old copy, because its replacement survives fewer failures.
+    pub(crate) fn files_weaker(&self) -> u64 {
+        self.departing(|total| total.weaker).files
+    }
+
+    /// The sum of the departures that `matches`.
+    pub(crate) fn departing(&self, matches: impl Fn(&departure::Total) -> bool) -> Amount {
+        let totals = || self.departures.iter().filter(|total| matches(total));
+        Amount { files: totals().map(|total| total.files).sum(), bytes: totals().map(|total| total.bytes).sum() }
     }
 
     /// Whether any file may need a copy. If none does, clusters do not poll for copy orders, and the supernodes do not

@@ -1,8 +1,8 @@
 //! The steps of a publication that concern copies in other clusters.
 //!
 //! Invariant (P1): in a bucket with synchronous replication, an upload stays undecided until the required number of
-//! clusters store it. The publication itself is delayed, not only its acknowledgement. A version stored in only one
-//! cluster therefore never replaces a version stored in two clusters.
+//! clusters store it, in as many sites as possible. The publication itself is delayed, not only its acknowledgement. A
+//! version stored in only one cluster therefore never replaces a version stored in two clusters.
 
 use std::time::Duration;
 
@@ -73,7 +73,9 @@ pub(crate) fn hold_under_policy(
     let reconciler = Reconciler::new(at.tables, at.now)?;
     let why = match reconciler.reconcile(upload.id)? {
         None | Some(Task { need: TaskKind::Release, .. }) => return Ok(false),
-        Some(task) if !reconciler.accepts_copies(task.target) => "too few clusters accept files",
+        Some(task) if !reconciler.accepts_copies(task.target) => {
+            policy::find_obstacle(at.tables, upload.bucket, policy)?.unwrap_or(policy::TOO_FEW_CLUSTERS)
+        }
         Some(task) if task.failures >= FAILURES_MAX => "the copy to another cluster failed repeatedly",
         Some(_) => return Ok(true),
     };

@@ -77,7 +77,7 @@ pub(crate) fn position_of_blob(tables: &Connection, blob: VersionId) -> rusqlite
 fn publication_policy(tables: &Connection, bucket: BucketId) -> rusqlite::Result<ClusterPolicy> {
     let configured = policy::of(tables, bucket)?;
     let waiting = ClusterPolicy { sync: true, ..configured };
-    Ok(if policy::is_attainable(tables, waiting)? { waiting } else { configured })
+    Ok(if policy::find_obstacle(tables, bucket, waiting)?.is_none() { waiting } else { configured })
 }
 
 /// Whether a fold may share chunks with `base`, and so leave them unread. It may not if fewer clusters will store its

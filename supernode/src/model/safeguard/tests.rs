@@ -242,7 +242,7 @@ const PATHS_WITHOUT_GRACE: &[Path] = &[
             version
         },
         destroy: |group, old| {
-            let verdict = log::CopyVerdict { version: old.get(), intact: vec![old.get(), 900], damaged: Vec::new() };
+            let verdict = log::CopyVerdict { version: old.get(), intact: vec![old.get(), 900], ..Default::default() };
             let reconciler = Reconciler::new(&group.tables, group.time()).unwrap();
             reconciler.apply_verdict(&verdict).unwrap();
         },

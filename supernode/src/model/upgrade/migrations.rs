@@ -84,6 +84,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
             create_past_imports(connection)?;
             connection.execute_batch(script!("holders.sql"))?;
             holders::migrate(connection)?;
+            connection.execute_batch(script!("departures.sql"))?;
             connection.execute_batch(script!("entry_grants.sql"))?;
             connection.execute_batch(script!("foundings.sql"))?;
             connection.execute_batch(script!("purge_rules.sql"))?;

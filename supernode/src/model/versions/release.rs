@@ -8,7 +8,7 @@ use rusqlite::Connection;
 use crate::model::access::user::{self, UsageDelta};
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::ClusterNumber;
-use crate::model::clusters::{backlog, location};
+use crate::model::clusters::{backlog, departure, location};
 use crate::model::patches::trim;
 use crate::model::snapshots::held;
 use crate::model::uploads::moves;
@@ -43,6 +43,7 @@ pub(crate) fn release(connection: &Connection, id: VersionId) -> rusqlite::Resul
         location::release(connection, found)?;
     }
     backlog::remove(connection, id)?;
+    departure::remove(connection, id)?;
     moves::remove(connection, id)?;
     let UsageDelta { used, entries, .. } = version.totals()?;
     let owner = bucket::owner(connection, version.bucket)?;

@@ -1,5 +1,6 @@
 //! The administrator's requests about copies across clusters.
 
+use common::human;
 use common::ids::VersionId;
 use proto::error::RpcError;
 use proto::names::v1 as names;
@@ -111,7 +112,7 @@ pub(crate) async fn commit(call: &Call, change: Change, dry_run: bool) -> Result
 }
 
 async fn read_status(call: &Call) -> Result<names::ReplicationStatus, RpcError> {
-    let overview = call.read(|tables| Ok(Overview::read(tables)?)).await?;
+    let overview = call.read(|tables| Ok(Overview::read_for_status(tables)?)).await?;
     Ok(status(&call.context, &overview))
 }
 
@@ -123,15 +124,44 @@ pub(crate) fn status(context: &Context, overview: &Overview) -> names::Replicati
         oldest_age_millis: overview.lag_millis(context.now()),
         files_lost: overview.files(TaskKind::Lost),
         files_surplus: overview.files(TaskKind::Release) + overview.files(TaskKind::Verify),
+        files_misplaced: overview.files_misplaced(),
+        files_rebalancing: overview.files_rebalancing(),
+        buckets_in_one_site: overview.buckets_in_one_site.clone(),
+        move_problems: move_problems(context, overview),
         files_blocking_drain: overview.blocking_drain,
         // A verification may find that a file needs another copy.
-        scanning: overview.scanning || overview.files(TaskKind::Verify) > 0,
+        scanning: overview.scanning || overview.files(TaskKind::Verify) > overview.files_weaker(),
         bytes_per_second: context.copies.bytes_per_second(context.clock.now()),
         bytes_per_second_max: overview.bytes_per_second_max,
         routes: overview.with_need(TaskKind::Copy).map(|total| route(context, overview, total)).collect(),
         draining: overview.clusters.iter().filter(|one| one.draining).map(|one| one.name.clone()).collect(),
         files_to_drain: overview.totals.iter().map(|total| total.draining).sum(),
     }
+}
+
+fn move_problems(context: &Context, overview: &Overview) -> Vec<String> {
+    let mut problems = Vec::new();
+    for route in overview.with_need(TaskKind::Move).map(|total| route(context, overview, total)) {
+        let why = if route.target.is_empty() { "their bucket's place has too few clusters" } else { &route.problem };
+        if !why.is_empty() {
+            problems.push(format!("the move of {} waits: {why}", human::count(route.files, "file")));
+        }
+    }
+    if overview.files_weaker() > 0 {
+        problems.push(format!(
+            "the old copy of {} stays, because the new one survives fewer failures of nodes, hosts or zones: wait for \
+             repair or erasure coding, add nodes to the new cluster, or run \
+             `dbfs bucket set NAME --accept-lower-tolerance on`",
+            human::count(overview.files_weaker(), "file")
+        ));
+    }
+    problems.extend(overview.without_partner.iter().map(|name| {
+        format!(
+            "cluster {name} is nearly full, and its files have nowhere to move: give it and a cluster with room the \
+             same site with `dbfs cluster set NAME --site SITE`"
+        )
+    }));
+    problems
 }
 
 fn route(context: &Context, overview: &Overview, total: &Total) -> names::ReplicationRoute {

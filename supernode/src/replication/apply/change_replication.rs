@@ -15,10 +15,10 @@ use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::event::{Event, Topic};
 use crate::model::buckets::update::Update;
-use crate::model::buckets::{dropped_store, kv_store};
+use crate::model::buckets::{bucket, dropped_store, kv_store};
 use crate::model::clusters::cluster::{self, ClusterNumber};
 use crate::model::clusters::condition::{self, ClusterCondition};
-use crate::model::clusters::{backlog, cluster_link, policy, scan, site_change};
+use crate::model::clusters::{backlog, cluster_link, place, policy, scan, site_change, spread};
 use crate::model::command::{ApplyResult, Audit, DONE, Declaration, Effects, LogCommand, RpcReply, largest};
 use crate::model::counter;
 use crate::model::error::ApplyError;
@@ -103,7 +103,6 @@ fn describe(change: &Change) -> Event {
 /// Checks `change` without writing anything.
 pub(crate) fn validate(tables: &Connection, change: &Change) -> Result<ValidatedChange, ApplyError> {
     let clusters = condition::all(tables)?;
-    let staying = clusters.iter().filter(|one| !one.draining).count();
     let named = |name: &str| match clusters.iter().find(|one| one.name == name) {
         Some(found) => Ok(found.clone()),
         None if cluster::by_name(tables, name)?.is_some() => Err(Refusal::retired(name).into()),
@@ -112,7 +111,7 @@ pub(crate) fn validate(tables: &Connection, change: &Change) -> Result<Validated
     match change {
         Change::Policy(wanted) => Ok(ValidatedChange::Policy(Box::new(validate_cluster_policy(tables, wanted)?))),
         Change::Drain(name) if named(name)?.draining => Ok(ValidatedChange::Unchanged),
-        Change::Drain(name) => validate_drain(tables, named(name)?, staying.saturating_sub(1)),
+        Change::Drain(name) => validate_drain(tables, named(name)?, &clusters),
         Change::CancelDrain(name) if !named(name)?.draining => Ok(ValidatedChange::Unchanged),
         Change::CancelDrain(name) => Ok(ValidatedChange::Drain(ClusterCondition { draining: false, ..named(name)? })),
         Change::RetireDrained(name) if cluster::by_name(tables, name)?.is_some_and(|row| row.retired) => {
@@ -150,8 +149,9 @@ pub(crate) fn validate(tables: &Connection, change: &Change) -> Result<Validated
 fn validate_drain(
     tables: &Connection,
     cluster: ClusterCondition,
-    remaining: usize,
+    clusters: &[ClusterCondition],
 ) -> Result<ValidatedChange, ApplyError> {
+    let remaining = clusters.iter().filter(|one| !one.draining).count().saturating_sub(1);
     kv_store::require_none_in(tables, cluster.number, &cluster.name)?;
     let (why, hint) = match policy::max_required_clusters(tables)? {
         _ if remaining == 0 => ("no other cluster can take its files".to_owned(), "add a cluster first"),
@@ -159,8 +159,40 @@ fn validate_drain(
             format!("bucket {bucket} needs {needed} clusters, and only {remaining} would remain"),
             "add a cluster first, or lower the number with `dbfs bucket set NAME --clusters N`",
         ),
-        _ => return Ok(ValidatedChange::Drain(ClusterCondition { draining: true, ..cluster })),
+        _ => match find_dependent_bucket(tables, cluster.number, clusters)? {
+            Some(why) => (
+                why,
+                "add a cluster there first, or say where the files belong with `dbfs bucket set NAME --place PLACE`",
+            ),
+            None => return Ok(ValidatedChange::Drain(ClusterCondition { draining: true, ..cluster })),
+        },
     };
     let message = format!("cannot drain cluster {}: {why}", cluster.name);
     Err(Refusal::new(Kind::Conflict, ErrorCode::NotEnoughClusters, message).hint(hint).into())
+}
+
+/// Describes a bucket whose place would have too few clusters without `drained`, or whose files would lose a site.
+fn find_dependent_bucket(
+    tables: &Connection,
+    drained: ClusterNumber,
+    clusters: &[ClusterCondition],
+) -> rusqlite::Result<Option<String>> {
+    if !spread::is_enforced(tables)? {
+        return Ok(None);
+    }
+    let mut buckets = policy::replicated_buckets(tables)?;
+    buckets.extend(spread::buckets_with_place(tables)?);
+    for id in buckets {
+        let Some(bucket) = bucket::by_id(tables, id)? else { continue };
+        let wanted = policy::of(tables, id)?.clusters as usize;
+        let before = spread::usable(clusters, &place::of(tables, id)?);
+        let after = Vec::from_iter(before.iter().copied().filter(|one| one.number != drained));
+        if after.len() < before.len().min(wanted) {
+            return Ok(Some(format!("too few clusters would remain in the place of bucket {}", bucket.name)));
+        }
+        if spread::count_domains(&after) < spread::count_domains(&before).min(wanted) {
+            return Ok(Some(format!("the files of bucket {} would be in fewer sites", bucket.name)));
+        }
+    }
+    Ok(None)
 }

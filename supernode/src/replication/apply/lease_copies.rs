@@ -55,7 +55,11 @@ impl LogCommand for log::LeaseCopies {
             reconciler.reconcile(task.version)?;
         }
         for task in choose_due(at.tables, cluster.number, self.slots, at.now)? {
-            backlog::set(at.tables, Task { upload: Some(open_internal(at, &cluster)?), ..task })?;
+            if reconciler.has_forbidden_target(task)? {
+                reconciler.reconcile(task.version)?;
+            } else {
+                backlog::set(at.tables, Task { upload: Some(open_internal(at, &cluster)?), ..task })?;
+            }
         }
         Ok(DONE)
     }

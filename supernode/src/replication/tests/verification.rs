@@ -51,7 +51,7 @@ fn drain_replaces_a_rotten_copy_before_it_releases_its_own() {
     copy_all(&mut world);
     // A verdict about only one of the two remaining copies releases nothing.
     let in_gamma = world.stored.last().unwrap().1;
-    let verdicts = vec![log::CopyVerdict { version: id.get(), intact: vec![in_gamma.get()], damaged: Vec::new() }];
+    let verdicts = vec![log::CopyVerdict { version: id.get(), intact: vec![in_gamma.get()], ..Default::default() }];
     world.group.run(Command::PlanCopies(log::PlanCopies { verdicts, ..Default::default() })).unwrap();
     let rotten = *world.stored.iter().nth(1).unwrap();
     world.verify(Some(1));

@@ -207,7 +207,7 @@ fn read_status_rows(tables: &Connection, session: LoginSession, wall_millis: u64
             uploads_open: Some(open_count(tables, UPLOADS_COUNTED_MAX)?),
             buckets_with_one_copy: bucket::count_with_one_copy(tables)?,
             access: Some(access_totals(tables)?),
-            replication: Some(Overview::read(tables)?),
+            replication: Some(Overview::read_for_status(tables)?),
             tiers: tier_status::Rows::read(tables)?,
             snapshots: Some(crate::snapshots::read::status(tables, wall_millis)?),
             erasure: Some(Policies::read(tables)?),

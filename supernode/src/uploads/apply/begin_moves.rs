@@ -67,7 +67,7 @@ impl LogCommand for log::BeginMoves {
             // Skip a file if the cluster policy of its bucket cannot be met. The move would be refused again, and must
             // not block the files of other buckets.
             if let Some(file) = version::by_id(at.tables, earlier.version)?
-                && !policy::is_attainable(at.tables, policy::of(at.tables, file.bucket)?)?
+                && policy::find_obstacle(at.tables, file.bucket, policy::of(at.tables, file.bucket)?)?.is_some()
             {
                 continue;
             }

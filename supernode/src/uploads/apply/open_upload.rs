@@ -216,8 +216,8 @@ fn check_opening(
         target.quota_of_upload(candidate.quota, write)?
     };
     let policy = policy::of(at.tables, target.bucket.id)?;
-    if !policy::is_attainable(at.tables, policy)? {
-        return Err(Refusal::not_enough_clusters(policy.clusters, "too few clusters accept files").into());
+    if let Some(why) = policy::find_obstacle(at.tables, target.bucket.id, policy)? {
+        return Err(Refusal::not_enough_clusters(policy.clusters, why).into());
     }
     Ok(terms(&target.permit, quota, policy))
 }

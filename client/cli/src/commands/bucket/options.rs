@@ -91,7 +91,8 @@ options! {
     /// With an erasure code, keep the replicas until the file is this old. Initially 1h
     #[arg(long, value_name = "AGE")]
     erasure_after: Option<Span> => erasure_after_millis: erasure_after.map(Span::as_millis), age;
-    /// Convert files even if fewer nodes, hosts or zones may then fail (on). Each change of --erasure resets it to off
+    /// Convert or move files even if fewer nodes, hosts or zones may then fail (on). Each change of --erasure resets it
+    /// to off
     #[arg(long, value_name = "STATE")]
     accept_lower_tolerance: Option<Switch> => accept_lower_tolerance: accept_lower_tolerance.map(|on| on.0), switch;
     /// Record downloads in the audit log: true or false

@@ -41,21 +41,35 @@ pub fn replicate(draw: &Draw) -> Body {
         weight: draw.unless_fault(1, 0),
         damaged: Vec::from_iter(draw.maybe(20, || blob(draw))),
         dead: draw.fault(),
+        layout: draw.maybe(10, || log::ClusterLayout { nodes: draw.one_of(1..4), hosts: draw.one_of(1..3), zones: 1 }),
+        nearly_full: draw.fault(),
     };
     let verdict = || {
         let version = draw.id("SELECT version_id FROM backlog WHERE need = 4", []);
         let copy = || draw.id("SELECT stored_as FROM locations WHERE version_id = ?1", [version as i64]);
-        log::CopyVerdict { version, intact: draw.batch(copy), damaged: Vec::from_iter(draw.maybe(20, copy)) }
+        log::CopyVerdict {
+            version,
+            intact: draw.batch(copy),
+            damaged: Vec::from_iter(draw.maybe(20, copy)),
+            replaced: draw.batch(copy),
+            lowers_tolerance: draw.chance(15),
+        }
     };
+    let surveyed = || draw.id("SELECT version_id FROM backlog WHERE need = 6", []);
+    let rebalance = || log::Rebalance { version: blob(draw), source_id: id_of("alpha"), target_id: id_of("beta") };
     match draw.below(12) {
         0 if draw.chance(30) => Body::RetireCluster(log::RetireCluster { caller, name: "beta".to_owned() }),
         0 => Body::SettleRetired(log::SettleRetired { limit: 5 }),
         1 => Body::ReleasesRecorded(log::ReleasesRecorded { cluster_id, sequence: draw.below(5) }),
         2..4 => Body::ChangeReplication(log::ChangeReplication { caller, change: Some(replication_change(draw)) }),
-        4..8 => {
-            let verdicts = Vec::from_iter(draw.maybe(20, verdict));
-            Body::PlanCopies(log::PlanCopies { conditions: CLUSTERS.map(condition).into(), scan_limit: 100, verdicts })
-        }
+        4..8 => Body::PlanCopies(log::PlanCopies {
+            conditions: CLUSTERS.map(condition).into(),
+            scan_limit: 100,
+            verdicts: Vec::from_iter(draw.maybe(20, verdict)),
+            tiered_versions: Vec::from_iter(draw.maybe(5, surveyed)),
+            untiered_versions: Vec::from_iter(draw.maybe(10, surveyed)),
+            rebalances: Vec::from_iter(draw.maybe(15, rebalance)),
+        }),
         _ => Body::LeaseCopies(log::LeaseCopies { cluster_id, running: Vec::new(), slots: draw.one_of([0, 256]) }),
     }
 }
