@@ -231,7 +231,7 @@ pub struct ClusterRequest {
     pub tiers: ::prost::alloc::vec::Vec<u64>,
     #[prost(
         oneof = "cluster_request::Question",
-        tags = "4, 5, 6, 7, 110, 111, 130, 40, 45"
+        tags = "4, 5, 6, 7, 110, 111, 130, 40, 340, 45"
     )]
     pub question: ::core::option::Option<cluster_request::Question>,
 }
@@ -261,6 +261,9 @@ pub mod cluster_request {
         /// Versions that cannot be read now are answered as for `find_unreadable`. Needs cluster level 11.
         #[prost(message, tag = "40")]
         Verify(super::VerifyVersions),
+        /// Describes how up to 1000 versions are stored, without reading them. Needs cluster level 11.
+        #[prost(message, tag = "340")]
+        Measure(super::Versions),
         /// Any member answers from its local state, whichever timelines the request names.
         #[prost(message, tag = "45")]
         Timelines(super::GetTimelines),
@@ -279,6 +282,24 @@ pub struct VersionToVerify {
     /// When the supernodes decided to rely on this copy, in their cluster time. A read serves only one decision.
     #[prost(uint64, tag = "2")]
     pub decided_millis: u64,
+    /// The failures that each of its chunks on disks must survive, because it replaces a copy that does.
+    #[prost(message, optional, tag = "340")]
+    pub tolerance_min: ::core::option::Option<super::super::erasure::v1::Tolerance>,
+}
+/// How a cluster stores a version.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Measurement {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// All its chunks were moved to a tier.
+    #[prost(bool, tag = "2")]
+    pub in_tier: bool,
+    /// The failures that its chunks on disks survive while all nodes are up: the most in a sample of them.
+    #[prost(message, optional, tag = "3")]
+    pub tolerance: ::core::option::Option<super::super::erasure::v1::Tolerance>,
+    /// The highest replication factor in that sample. A coded chunk has none.
+    #[prost(uint32, tag = "4")]
+    pub copies: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetTimelines {}
@@ -385,6 +406,12 @@ pub struct ClusterReply {
     /// With `verify`: the versions that are being read.
     #[prost(uint64, repeated, tag = "41")]
     pub reading: ::prost::alloc::vec::Vec<u64>,
+    /// With `verify`: the versions with a chunk that survives fewer failures than `tolerance_min`.
+    #[prost(uint64, repeated, tag = "340")]
+    pub weaker: ::prost::alloc::vec::Vec<u64>,
+    /// With `measure`: one entry for each version.
+    #[prost(message, repeated, tag = "341")]
+    pub measurements: ::prost::alloc::vec::Vec<Measurement>,
     #[prost(message, optional, tag = "45")]
     pub timelines: ::core::option::Option<Timelines>,
 }

@@ -32,15 +32,24 @@ pub struct InviteRequest {
     /// At least one.
     #[prost(enumeration = "super::super::names::v1::ServerKind", repeated, tag = "3")]
     pub roles: ::prost::alloc::vec::Vec<i32>,
-    /// The cluster of the machine's nodes.
+    /// The cluster of the machine's nodes. Empty, from feature level 22 on: none, for a machine without nodes.
     #[prost(string, tag = "4")]
     pub cluster: ::prost::alloc::string::String,
+    /// From feature level 22 on: the site of `cluster`, or of a machine without one. Empty: whichever the cluster has.
+    #[prost(string, tag = "300")]
+    pub site: ::prost::alloc::string::String,
+    /// From feature level 22 on: `cluster` may be a new name. The first machine with nodes then founds it.
+    #[prost(bool, tag = "301")]
+    pub founds_cluster: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InviteReply {
     /// The first 16 bytes of the CA's fingerprint.
     #[prost(bytes = "bytes", tag = "1")]
     pub ca_pin: ::prost::bytes::Bytes,
+    /// The site that the machine will be in.
+    #[prost(string, tag = "300")]
+    pub site: ::prost::alloc::string::String,
 }
 /// Both are 32 to 64 hexadecimal digits that the machine has chosen.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -79,6 +88,16 @@ pub struct JoinMachineRequest {
     /// The machine's clock.
     #[prost(uint64, tag = "10")]
     pub wall_millis: u64,
+    /// From feature level 22 on: the machine's site. It must agree with the invitation and the cluster.
+    #[prost(string, tag = "300")]
+    pub site: ::prost::alloc::string::String,
+    /// From feature level 22 on: the machine has joined with `key`, and gains the invitation's roles. Only the token and
+    /// the key are read. An invitation that would add nothing stays unused.
+    #[prost(bool, tag = "301")]
+    pub adds_roles: bool,
+    /// The machine obeys `Membership.awaits_cluster`. One of release 0.4.0 does not.
+    #[prost(bool, tag = "302")]
+    pub can_found: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Membership {
@@ -94,6 +113,25 @@ pub struct Membership {
     /// All supernodes, and the nodes of `cluster`. Live ones come first.
     #[prost(message, repeated, tag = "5")]
     pub peers: ::prost::alloc::vec::Vec<Peer>,
+    /// That of `cluster`, or the machine's own. Empty below feature level 22.
+    #[prost(string, tag = "300")]
+    pub site: ::prost::alloc::string::String,
+    /// `cluster` has not registered yet. Until it has, only the first node of the machine `founder` may run.
+    #[prost(bool, tag = "301")]
+    pub awaits_cluster: bool,
+    #[prost(string, tag = "302")]
+    pub founder: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "303")]
+    pub dismissals: ::core::option::Option<Dismissals>,
+}
+/// How often a machine has lost each role. Once a number rises, the machine deletes its processes of that role. A role
+/// that is merely missing deletes nothing, because the supernodes may have been restored from an older backup.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Dismissals {
+    #[prost(uint32, tag = "1")]
+    pub supernodes: u32,
+    #[prost(uint32, tag = "2")]
+    pub gateways: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Peer {
@@ -215,6 +253,24 @@ pub struct RemoveMachineRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveMachineReply {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetMachineRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// All of its roles. Empty: unchanged. The role of a node cannot be taken away.
+    #[prost(enumeration = "super::super::names::v1::ServerKind", repeated, tag = "2")]
+    pub roles: ::prost::alloc::vec::Vec<i32>,
+    /// These two are for a machine that belongs to no cluster. Empty or absent: unchanged.
+    #[prost(string, tag = "3")]
+    pub cluster: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "4")]
+    pub site: ::core::option::Option<::prost::alloc::string::String>,
+    /// Only checks the request, as if the machine's supernodes were retired.
+    #[prost(bool, tag = "5")]
+    pub dry_run: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetMachineReply {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListInvitationsRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -222,6 +278,19 @@ pub struct ListInvitationsReply {
     /// The earliest expiry first.
     #[prost(message, repeated, tag = "1")]
     pub invitations: ::prost::alloc::vec::Vec<OpenInvitation>,
+    #[prost(message, repeated, tag = "300")]
+    pub planned_clusters: ::prost::alloc::vec::Vec<PlannedCluster>,
+}
+/// A cluster that an invitation has named, and that has not registered yet.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlannedCluster {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub site: ::prost::alloc::string::String,
+    /// It has neither a machine nor an open invitation.
+    #[prost(bool, tag = "3")]
+    pub is_abandoned: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OpenInvitation {
@@ -234,6 +303,8 @@ pub struct OpenInvitation {
     pub cluster: ::prost::alloc::string::String,
     #[prost(uint64, tag = "4")]
     pub expires_in_millis: u64,
+    #[prost(string, tag = "300")]
+    pub site: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WithdrawInvitationRequest {
@@ -328,6 +399,7 @@ crate::control::unary_service! {
     check_in "/dbfs.machines.v1.Machines/CheckIn" (crate::machines::v1::CheckInRequest) -> crate::machines::v1::CheckInReply, is_idempotent: true;
     login_machine "/dbfs.machines.v1.Machines/LoginMachine" (crate::machines::v1::LoginMachineRequest) -> crate::names::v1::LoginReply, is_idempotent: true;
     remove_machine "/dbfs.machines.v1.Machines/RemoveMachine" (crate::machines::v1::RemoveMachineRequest) -> crate::machines::v1::RemoveMachineReply, is_idempotent: false;
+    set_machine "/dbfs.machines.v1.Machines/SetMachine" (crate::machines::v1::SetMachineRequest) -> crate::machines::v1::SetMachineReply, is_idempotent: false;
     list_invitations "/dbfs.machines.v1.Machines/ListInvitations" (crate::machines::v1::ListInvitationsRequest) -> crate::machines::v1::ListInvitationsReply, is_idempotent: true;
     withdraw_invitation "/dbfs.machines.v1.Machines/WithdrawInvitation" (crate::machines::v1::WithdrawInvitationRequest) -> crate::machines::v1::WithdrawInvitationReply, is_idempotent: false;
     get_settings "/dbfs.machines.v1.Machines/GetSettings" (crate::machines::v1::GetSettingsRequest) -> crate::machines::v1::GetSettingsReply, is_idempotent: true;

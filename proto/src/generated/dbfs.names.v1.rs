@@ -1774,6 +1774,18 @@ pub struct ReplicationStatus {
     /// Files whose surplus copy is kept until all their clusters report, and the other copies have been read.
     #[prost(uint64, tag = "6")]
     pub files_surplus: u64,
+    /// Files with a copy outside their bucket's place, except those that were moved to a tier.
+    #[prost(uint64, tag = "340")]
+    pub files_misplaced: u64,
+    /// Files that are moving out of a nearly full cluster.
+    #[prost(uint64, tag = "341")]
+    pub files_rebalancing: u64,
+    /// Up to 100 replicated buckets whose older files may have all copies in one site, although they may use several.
+    #[prost(string, repeated, tag = "342")]
+    pub buckets_in_one_site: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Why files do not move, with the remedies.
+    #[prost(string, repeated, tag = "343")]
+    pub move_problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Existing files are being checked or read after a change, so the counts may still grow.
     #[prost(bool, tag = "7")]
     pub scanning: bool,

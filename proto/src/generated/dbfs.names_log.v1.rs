@@ -1212,7 +1212,7 @@ pub struct TrimAudit {
 pub struct ChangeReplication {
     #[prost(message, optional, tag = "1")]
     pub caller: ::core::option::Option<Caller>,
-    #[prost(oneof = "change_replication::Change", tags = "2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "change_replication::Change", tags = "2, 3, 4, 5, 6, 7, 300")]
     pub change: ::core::option::Option<change_replication::Change>,
 }
 /// Nested message and enum types in `ChangeReplication`.
@@ -1234,7 +1234,18 @@ pub mod change_replication {
         BytesPerSecondMax(u64),
         #[prost(message, tag = "7")]
         Link(super::LinkClusters),
+        /// Since feature level 22.
+        #[prost(message, tag = "300")]
+        Site(super::SetClusterSite),
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetClusterSite {
+    #[prost(string, tag = "1")]
+    pub cluster: ::prost::alloc::string::String,
+    /// Empty: none.
+    #[prost(string, tag = "2")]
+    pub site: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeTiers {
@@ -1289,6 +1300,25 @@ pub struct PlanCopies {
     /// Needs feature level 22.
     #[prost(message, repeated, tag = "40")]
     pub verdicts: ::prost::alloc::vec::Vec<CopyVerdict>,
+    /// Versions outside their bucket's place that stay, because they were moved to a tier. Needs feature level 22.
+    #[prost(uint64, repeated, tag = "340")]
+    pub tiered_versions: ::prost::alloc::vec::Vec<u64>,
+    /// Such versions that are on disks, and therefore move. Needs feature level 22.
+    #[prost(uint64, repeated, tag = "341")]
+    pub untiered_versions: ::prost::alloc::vec::Vec<u64>,
+    /// Needs feature level 22.
+    #[prost(message, repeated, tag = "342")]
+    pub rebalances: ::prost::alloc::vec::Vec<Rebalance>,
+}
+/// Moves the copy of a version from a nearly full cluster to another cluster of its site.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Rebalance {
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub source_id: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub target_id: ::prost::bytes::Bytes,
 }
 /// The result of reading the copies that remain of a version with a surplus copy. The lists have the ids under which the
 /// clusters store the version.
@@ -1300,6 +1330,22 @@ pub struct CopyVerdict {
     pub intact: ::prost::alloc::vec::Vec<u64>,
     #[prost(uint64, repeated, tag = "3")]
     pub damaged: ::prost::alloc::vec::Vec<u64>,
+    /// The surplus copies whose replacements were required to survive as many failures as they do.
+    #[prost(uint64, repeated, tag = "340")]
+    pub replaced: ::prost::alloc::vec::Vec<u64>,
+    /// A replacement survives fewer failures.
+    #[prost(bool, tag = "341")]
+    pub lowers_tolerance: bool,
+}
+/// The numbers of a cluster's nodes that take chunks, and of their hosts and zones.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterLayout {
+    #[prost(uint32, tag = "1")]
+    pub nodes: u32,
+    #[prost(uint32, tag = "2")]
+    pub hosts: u32,
+    #[prost(uint32, tag = "3")]
+    pub zones: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClusterCondition {
@@ -1317,6 +1363,12 @@ pub struct ClusterCondition {
     /// It has been silent for so long that other clusters supplement its copies. Needs feature level 22.
     #[prost(bool, tag = "40")]
     pub dead: bool,
+    /// Absent: unchanged. Needs feature level 22.
+    #[prost(message, optional, tag = "340")]
+    pub layout: ::core::option::Option<ClusterLayout>,
+    /// Its old files move to other clusters of its site. Needs feature level 22.
+    #[prost(bool, tag = "341")]
+    pub nearly_full: bool,
 }
 /// Aborts a cluster's failed copies, and opens uploads for its next ones.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1802,7 +1854,10 @@ pub struct ChangeMachines {
     /// If the change ends a machine's login: when all of its tokens and tickets have expired.
     #[prost(uint64, tag = "3")]
     pub login_expires_millis: u64,
-    #[prost(oneof = "change_machines::Change", tags = "10, 11, 12, 13, 14, 15, 16, 17")]
+    #[prost(
+        oneof = "change_machines::Change",
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 300, 301"
+    )]
     pub change: ::core::option::Option<change_machines::Change>,
 }
 /// Nested message and enum types in `ChangeMachines`.
@@ -1827,6 +1882,11 @@ pub mod change_machines {
         Withdraw(::prost::alloc::string::String),
         #[prost(message, tag = "17")]
         ChangeSetting(super::super::super::machines::v1::ChangeSettingRequest),
+        /// These two since feature level 22.
+        #[prost(message, tag = "300")]
+        AddRoles(super::AddRoles),
+        #[prost(message, tag = "301")]
+        SetMachine(super::super::super::machines::v1::SetMachineRequest),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1859,6 +1919,17 @@ pub struct JoinMachine {
     pub address: ::prost::alloc::string::String,
     #[prost(string, repeated, tag = "5")]
     pub hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Since feature level 22: the site that the machine was told it is in.
+    #[prost(string, tag = "300")]
+    pub site: ::prost::alloc::string::String,
+}
+/// Gives the roles of an invitation to a machine that has joined.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddRoles {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub invitation_digest: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub proof: ::core::option::Option<MachineProof>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UpdateMachine {
@@ -1869,9 +1940,13 @@ pub struct UpdateMachine {
     pub report: ::core::option::Option<MachineReport>,
     #[prost(message, optional, tag = "3")]
     pub login: ::core::option::Option<MachineLogin>,
-    /// Since feature level 22: additions to `MachineRecord.keys`.
+    /// Since feature level 22: additions to the three lists of keys in `MachineRecord`.
     #[prost(bytes = "bytes", repeated, tag = "4")]
     pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(bytes = "bytes", repeated, tag = "300")]
+    pub supernode_keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(bytes = "bytes", repeated, tag = "301")]
+    pub gateway_keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RevokeServerKeys {
@@ -1883,8 +1958,12 @@ pub struct RevokeServerKeys {
 pub struct MachineRecord {
     #[prost(enumeration = "super::super::names::v1::ServerKind", repeated, tag = "1")]
     pub roles: ::prost::alloc::vec::Vec<i32>,
+    /// Empty, since feature level 22: it belongs to no cluster.
     #[prost(string, tag = "2")]
     pub cluster: ::prost::alloc::string::String,
+    /// Since feature level 22: its site, if it belongs to no cluster.
+    #[prost(string, tag = "300")]
+    pub site: ::prost::alloc::string::String,
     /// The names with which it joined. It may always use them.
     #[prost(string, repeated, tag = "3")]
     pub granted_hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -1895,6 +1974,13 @@ pub struct MachineRecord {
     /// Since feature level 22: the digests of all public keys for which it has asked for certificates, sorted.
     #[prost(bytes = "bytes", repeated, tag = "6")]
     pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Since feature level 22: those of `keys` that are revoked with a role, and how often that has happened.
+    #[prost(bytes = "bytes", repeated, tag = "301")]
+    pub supernode_keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(bytes = "bytes", repeated, tag = "302")]
+    pub gateway_keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(message, optional, tag = "303")]
+    pub dismissals: ::core::option::Option<super::super::machines::v1::Dismissals>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MachineReport {

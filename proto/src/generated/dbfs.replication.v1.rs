@@ -16,6 +16,19 @@ pub struct LinkClustersRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LinkClustersReply {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetClusterSiteRequest {
+    #[prost(string, tag = "1")]
+    pub cluster: ::prost::alloc::string::String,
+    /// Empty: none.
+    #[prost(string, tag = "2")]
+    pub site: ::prost::alloc::string::String,
+    /// Only checks whether the request would be refused.
+    #[prost(bool, tag = "3")]
+    pub dry_run: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetClusterSiteReply {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DrainClusterRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -67,6 +80,7 @@ crate::control::unary_service! {
     drain_cluster "/dbfs.replication.v1.Replication/DrainCluster" (crate::replication::v1::DrainClusterRequest) -> crate::names::v1::ReplicationStatus, is_idempotent: true;
     limit_replication "/dbfs.replication.v1.Replication/LimitReplication" (crate::replication::v1::LimitReplicationRequest) -> crate::names::v1::ReplicationStatus, is_idempotent: true;
     link_clusters "/dbfs.replication.v1.Replication/LinkClusters" (crate::replication::v1::LinkClustersRequest) -> crate::replication::v1::LinkClustersReply, is_idempotent: true;
+    set_cluster_site "/dbfs.replication.v1.Replication/SetClusterSite" (crate::replication::v1::SetClusterSiteRequest) -> crate::replication::v1::SetClusterSiteReply, is_idempotent: true;
     get_replication "/dbfs.replication.v1.Replication/GetReplication" (crate::replication::v1::GetReplicationRequest) -> crate::names::v1::ReplicationStatus, is_idempotent: true;
     list_backlog "/dbfs.replication.v1.Replication/ListBacklog" (crate::replication::v1::ListBacklogRequest) -> crate::replication::v1::ListBacklogReply, is_idempotent: true;
 }

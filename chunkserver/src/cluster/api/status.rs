@@ -255,6 +255,7 @@ fn nodes(
             name: row.name,
             control: row.control,
             data: row.data,
+            site: String::new(),
             zone: row.zone,
             host: row.host,
             voter: group.member(row.node).is_some_and(|member| member.voter),

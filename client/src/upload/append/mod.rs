@@ -25,7 +25,7 @@ use tokio::io::AsyncRead;
 
 pub use report::{AppendError, Appended};
 
-use super::source::input::{Input, Source};
+use super::source::input::{OpenedSource, Source};
 use crate::error::Error;
 use crate::model::Entry;
 use crate::progress::Progress;
@@ -94,14 +94,14 @@ async fn append_source(
     source: Source,
     options: &AppendOptions,
 ) -> Result<(), Error> {
-    let input = Input::open(source).await?;
+    let input = source.open().await?;
     options.shutdown.guard(appender.look_up()).await.unwrap_or(Err(Error::Interrupted))?;
     match input {
-        Input::Repeatable(source) => {
+        OpenedSource::Repeatable(source) => {
             options.progress.set_bytes(0, source.size());
-            appender.store(Batch::whole(source, true), &options.shutdown).await
+            appender.store(Batch::whole(Arc::new(source), true), &options.shutdown).await
         }
-        Input::Stream(input) => append_stream(router, appender, input, &options.shutdown).await,
+        OpenedSource::Stream(input) => append_stream(router, appender, input, &options.shutdown).await,
     }
 }
 

@@ -61,6 +61,22 @@ impl Source {
     pub const fn generated(size: ByteCount, seed: u64) -> Self {
         Self(Origin::Repeatable(SeekableSource::Generated { size: size.get(), seed }))
     }
+
+    pub(crate) async fn open(self) -> Result<OpenedSource, Error> {
+        Ok(match self.0 {
+            Origin::File(path) => match run_blocking(move || SeekableSource::open(&path)).await? {
+                OpenedFile::Seekable(file) => OpenedSource::Repeatable(file),
+                OpenedFile::InOrder(file) => OpenedSource::Stream(Box::pin(tokio::fs::File::from_std(file))),
+            },
+            Origin::Stream(input) => OpenedSource::Stream(input),
+            Origin::Repeatable(source) => OpenedSource::Repeatable(source),
+        })
+    }
+}
+
+pub(crate) enum OpenedSource {
+    Repeatable(SeekableSource),
+    Stream(Pin<Box<dyn AsyncRead + Send>>),
 }
 
 impl std::fmt::Debug for Source {
@@ -73,7 +89,7 @@ impl std::fmt::Debug for Source {
     }
 }
 
-/// An opened source. Clones of a stream share its position.
+/// The source of an upload that may start again. Clones of a stream share its position.
 #[derive(Clone)]
 pub(crate) enum Input {
     Repeatable(Arc<SeekableSource>),
@@ -83,19 +99,10 @@ pub(crate) enum Input {
 
 impl Input {
     pub(crate) async fn open(source: Source) -> Result<Self, Error> {
-        let repeatable = match source.0 {
-            Origin::File(path) => match run_blocking(move || SeekableSource::open(&path)).await? {
-                OpenedFile::Seekable(file) => file,
-                OpenedFile::InOrder(file) => return Ok(Self::of_stream(tokio::fs::File::from_std(file))),
-            },
-            Origin::Stream(input) => return Ok(Self::of_stream(input)),
-            Origin::Repeatable(source) => source,
-        };
-        Ok(Input::Repeatable(Arc::new(repeatable)))
-    }
-
-    fn of_stream(input: impl AsyncRead + Send + 'static) -> Self {
-        Input::Stream(Arc::new(Mutex::new(FrameReader::new(input))))
+        Ok(match source.open().await? {
+            OpenedSource::Repeatable(source) => Input::Repeatable(Arc::new(source)),
+            OpenedSource::Stream(input) => Input::Stream(Arc::new(Mutex::new(FrameReader::new(input)))),
+        })
     }
 
     /// Prepares the input for another upload, once its [`ChunkQueue`] is dropped. Returns false if that is impossible.
