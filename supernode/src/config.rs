@@ -527,7 +527,7 @@ mod tests {
     #[test]
     fn invalid_settings_are_reported_by_key() {
         type ConfigEdit = fn(&mut Config);
-        let cases: [(&str, ConfigEdit); 11] = [
+        let cases: [(&str, ConfigEdit); 12] = [
             ("site", |config| config.site = "lyon\n".to_owned()),
             ("voters", |config| config.voters = 2),
             ("listen", |config| config.listen = "7001".to_owned()),
