@@ -1,6 +1,8 @@
 //! Tests an upgrade from the previous release, one process at a time, under load from both old and new clients. At
 //! every step, an ordinary user stays logged in and neither gains nor loses access.
 
+mod full_cluster;
+
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
