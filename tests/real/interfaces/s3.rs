@@ -31,6 +31,12 @@ impl S3 {
 
     /// `target` is a key, which needs no escaping, with its subresources in order.
     pub(crate) fn send(&self, method: &str, target: &str, headers: &[(&str, String)], body: &[u8]) -> Reply {
+        let url = self.presign(method, target, headers);
+        headers.iter().fold(self.web.clone(), |web, (name, value)| web.with(name, value)).send(method, &url, body)
+    }
+
+    /// The path and the query of the request that [`S3::send`] would send.
+    pub(crate) fn presign(&self, method: &str, target: &str, headers: &[(&str, String)]) -> String {
         let (resource, expires) = (format!("/{}/{target}", self.bucket), Clock::real().wall().as_millis() / 1000 + 600);
         let content_type = headers.iter().find(|(name, _)| *name == "content-type").map_or("", |(_, value)| value);
         let mut signed: Vec<_> = headers.iter().filter(|(name, _)| name.starts_with("x-amz-")).collect();
@@ -40,9 +46,7 @@ impl S3 {
         let signature = BASE64_STANDARD.encode(hmac::sign(&self.secret, text.as_bytes()));
         let signature = signature.replace('+', "%2B").replace('=', "%3D");
         let separator = if target.contains('?') { '&' } else { '?' };
-        let url =
-            format!("{resource}{separator}AWSAccessKeyId={}&Expires={expires}&Signature={signature}", self.key_id);
-        headers.iter().fold(self.web.clone(), |web, (name, value)| web.with(name, value)).send(method, &url, body)
+        format!("{resource}{separator}AWSAccessKeyId={}&Expires={expires}&Signature={signature}", self.key_id)
     }
 
     pub(crate) fn get(&self, target: &str) -> Reply {

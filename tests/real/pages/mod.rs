@@ -7,7 +7,7 @@ mod consistency;
 mod container;
 mod file_server;
 mod machines;
-mod page;
+pub(crate) mod page;
 mod shell;
 
 use std::collections::BTreeSet;
@@ -78,6 +78,9 @@ const MINIO: &str = "docs/moving-from-minio.md";
 
 /// A page that works on a fixture.
 const SALVAGE: &str = "docs/operate/salvage.md";
+
+/// A page that the drill in `server/two_sites/` follows.
+pub(crate) const TWO_SITES: &str = "docs/operate/two-sites.md";
 
 /// The runbooks of all alerts.
 const ALERTS: &str = "docs/operate/alerts.md";
@@ -292,6 +295,7 @@ fn every_page_with_commands_is_run_or_says_why_not() {
             ERASURE,
             TIER,
             MINIO,
+            TWO_SITES,
             ALERTS,
             container::PAGE,
             file_server::PAGE,
@@ -422,7 +426,7 @@ fn is_skipped(command: &Command) -> bool {
     LEFT_OUT.iter().any(|start| command.text.starts_with(start))
 }
 
-fn read(page: &str) -> String {
+pub(crate) fn read(page: &str) -> String {
     std::fs::read_to_string(root().join(page)).unwrap()
 }
 

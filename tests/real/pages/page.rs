@@ -6,8 +6,8 @@
 
 /// One command as written in the page.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Command {
-    pub(super) text: String,
+pub(crate) struct Command {
+    pub(crate) text: String,
     /// Its output; empty if the page shows none.
     pub(super) shown: String,
 }
@@ -48,7 +48,7 @@ pub(super) fn blocks(page: &str) -> Vec<Block> {
 ///
 /// # Panics
 /// The page has another number of blocks, or one that is not run.
-pub(super) fn runnable_blocks<const COUNT: usize>(page: &str) -> [Vec<Command>; COUNT] {
+pub(crate) fn runnable_blocks<const COUNT: usize>(page: &str) -> [Vec<Command>; COUNT] {
     let commands = |block| match block {
         Block::Run(commands) => commands,
         Block::Left(reason) => panic!("{reason}"),
@@ -106,13 +106,13 @@ impl Command {
     }
 
     /// Whether the page asks the reader to wait before this command succeeds.
-    pub(super) fn needs_wait(&self) -> bool {
+    pub(crate) fn needs_wait(&self) -> bool {
         self.text.contains("after a few seconds")
     }
 
     /// Whether `printed` and the exit code match the page. The comparison is by word; a word with `...` matches any
     /// number of words.
-    pub(super) fn matches_output(&self, printed: &str, code: i32) -> bool {
+    pub(crate) fn matches_output(&self, printed: &str, code: i32) -> bool {
         let words = |text: &'_ str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
         let succeeds = !self.shown.starts_with("error[");
         succeeds == (code == 0) && (self.shown.is_empty() || match_words(&words(&self.shown), &words(printed)))

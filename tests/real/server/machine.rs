@@ -23,7 +23,7 @@ pub(super) fn enter_network(processes: u32) -> bool {
     is_inside
 }
 
-fn shell(script: &str) -> Ran {
+pub(super) fn shell(script: &str) -> Ran {
     Ran::of(Command::new("sh").args(["-ec", script])).ok()
 }
 
@@ -59,7 +59,7 @@ impl Machine {
         self.shell(&format!("mkdir -p {path}; mount -t tmpfs -o size=4g,mode=755 disk {path}")).ok();
     }
 
-    fn inside(&self, command: &Command) -> Command {
+    pub(super) fn inside(&self, command: &Command) -> Command {
         let mut entered = started_by(&format!("exec nsenter --net=/run/netns/{}", self.name), command);
         entered.current_dir(&self.home).envs(self.environment.iter().copied());
         entered
@@ -143,9 +143,13 @@ impl Machine {
         shell(&format!("ip netns pids {}", self.name)).out
     }
 
-    /// Kills all processes of the machine.
     pub(super) fn cut_power(&mut self) {
         self.server = None;
+        self.kill_processes();
+    }
+
+    /// Kills all processes of the machine.
+    pub(super) fn kill_processes(&self) {
         until("the processes to end", || {
             let pids = self.pids();
             pids.lines().for_each(|pid| signal(pid.parse().unwrap(), "KILL"));

@@ -12,4 +12,5 @@ mod joining;
 mod recovery;
 mod settings;
 mod takeover;
+mod two_sites;
 mod upgrade;

@@ -45,19 +45,21 @@ struct Tests {
     repeats: bool,
 }
 
-const RUNS: [Run; 17] = [
-    // The next four runs have the tests that this run skips, except for those that write fixtures.
+const RUNS: [Run; 19] = [
+    // The next six runs have the tests that this run skips, except for those that write fixtures.
     Run::once(
         "long",
         "--bin dbfs --test model --test real",
         "--ignored --skip workers_claim_ --skip rolling_upgrade --skip a_plan_of_ --skip every_cut_of_ \
-         --skip write_the_data_of_this_release",
+         --skip two_sites:: --skip write_the_data_of_this_release",
     ),
     // Its transactions follow each other, so it would wait for the processor at every step beside the tests of `long`.
     Run::once("workers", "--test real", "--ignored --nocapture workers_claim_"),
     Run::once("upgrade", "--test real", "--ignored rolling_upgrade"),
     Run::once("torture", "--test real", "--include-ignored --nocapture a_plan_of_"),
     Run::once("cuts", "--test real", "--ignored --nocapture every_cut_of_"),
+    Run::once("sites", "--test real", "--ignored --nocapture two_sites::drill"),
+    Run::once("delays", "--test real", "--ignored --nocapture two_sites::delays"),
     Run::once("simulation", "--test simulation", "--ignored --nocapture new_seeds_"),
     Run::repeated("fuzz", "--lib", "fuzz::", &[("DBFS_FUZZ_SECONDS", "10")]),
     Run::repeated("properties", "--lib", "", &[]),
