@@ -471,6 +471,9 @@ gateway:
   # Name of the machine, as in chunkserver.host. The gateway keeps one replica of each write on the nodes of this
   # machine, and reads from them first. Empty: the machine's own name.
   host: ""
+  # The site or the cluster that the gateway prefers for reads and new files. Empty: that of its machine, or else the
+  # site with the clearly shortest round-trip time.
+  site: ""
   # Directory with ca.pem, node.pem and node.key, from `dbfs cert issue --gateway`.
   identity_dir: ""
   # Addresses of supernodes, or of chunkservers whose cluster becomes the gateway's home.

@@ -1,4 +1,4 @@
-//! The overlay: the client's home cluster, the links between clusters, and the read caches.
+//! The overlay: the client's location and home cluster, the links between clusters, and the read caches.
 //!
 //! If [`crate::Settings::supernodes`] names a chunkserver, that node's cluster is the home cluster. The client uploads
 //! there, and reads the files of other clusters through that cluster's cache.
@@ -64,7 +64,32 @@ impl From<&names::StatusReply> for OverlayStatus {
     }
 }
 
+/// Where a client runs. It prefers that cluster and site for reads, and that site for new files.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct OwnLocation {
+    /// The cluster of the client's machine.
+    pub cluster: Option<String>,
+    /// The site, or the name of a cluster that has none.
+    pub site: Option<String>,
+    /// Whether the site was chosen by its round-trip time.
+    pub is_measured: bool,
+    /// Whether [`crate::Settings::site`] is ignored, because no site or cluster has that name.
+    pub is_site_unknown: bool,
+}
+
 impl Connection<'_> {
+    /// Finds the client's location. It is unknown before the login, and in an installation with one cluster.
+    pub async fn location(self) -> OwnLocation {
+        let found = self.0.0.own_location().await;
+        OwnLocation {
+            is_measured: !found.site.is_empty() && !found.probes.is_empty(),
+            is_site_unknown: found.is_site_unknown,
+            cluster: Some(found.cluster).filter(|name| !name.is_empty()),
+            site: Some(found.site).filter(|name| !name.is_empty()),
+        }
+    }
+
     /// The name of the home cluster; `None` if the client first connected to a supernode.
     pub fn home(self) -> Option<String> {
         self.0.0.with_home(|home| home.location.name.clone())

@@ -22,6 +22,11 @@ pub struct Settings {
     pub token: Option<String>,
     /// Program and version, which the servers log.
     pub agent: String,
+    /// The name of the client's machine, as its chunkservers have it. The client prefers that machine's replicas,
+    /// cluster and site.
+    pub host: String,
+    /// The site or the cluster that the client prefers. Empty: that of its machine, or else the nearest site.
+    pub site: String,
     /// The trace that this client's requests belong to; `None` to start a new trace. Servers log the requests under the
     /// trace id.
     pub trace: Option<TraceParent>,
@@ -41,6 +46,8 @@ impl Settings {
             ca_pem: ca_pem.into(),
             token: None,
             agent: concat!("dbfs-client/", env!("CARGO_PKG_VERSION")).to_owned(),
+            host: rustix::system::uname().nodename().to_string_lossy().into_owned(),
+            site: String::new(),
             trace: None,
             seams: Seams::real(),
             limits: Limits::default(),

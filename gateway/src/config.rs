@@ -20,6 +20,8 @@ common::settings! {
         pub name: String = String::new(),
         /// Name of the machine, as its chunkservers have it. The gateway prefers their disks.
         pub host: String = String::new(),
+        /// The site or the cluster that the gateway prefers. Empty: that of its machine, or else the nearest site.
+        pub site: String = String::new(),
         /// Directory with `ca.pem`, `node.pem` and `node.key`.
         pub identity_dir: PathBuf = PathBuf::new(),
         /// Addresses of supernodes, or of chunkservers whose cluster becomes the gateway's home.

@@ -96,6 +96,7 @@ fn link(config: &Config, seams: &Seams, identity: &Identity) -> Result<GatewayLi
     settings.seams = client::Seams { clock, random, network };
     settings.agent = concat!("dbfs-gateway/", env!("CARGO_PKG_VERSION")).to_owned();
     settings.limits.stream_chunks_held_max = 1;
+    settings.site.clone_from(&config.site);
     Ok(GatewayLink::new(settings, Reloadable::new(identity.client_config(ALPN_CONTROL)?), &config.host)?)
 }
 

@@ -179,6 +179,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         encryption: EncryptionReports::default(),
         gateways: GatewayRegistry::default(),
         caller_links: Default::default(),
+        locations: Default::default(),
         sessions: OpenSessions::default(),
         search_index: Arc::new(SearchIndex::new(&config.data_dir, group.cipher().clone())),
         passwords: Passwords::new(

@@ -140,7 +140,10 @@ impl Context {
             download_chunks_in_flight_max: usual.download_chunks_in_flight_max.min(at_once),
             ..usual
         };
+        let defaults = Settings::new(target.supernodes.clone(), target.ca_pem.clone());
         let settings = Settings {
+            host: self.environment.value("DBFS_MACHINE").unwrap_or(&defaults.host).to_owned(),
+            site: self.environment.value("DBFS_SITE").unwrap_or_default().to_owned(),
             limits,
             token,
             agent: concat!("dbfs/", env!("CARGO_PKG_VERSION")).to_owned(),
@@ -150,7 +153,7 @@ impl Context {
                 redis_url: self.environment.get("DBFS_REDIS_URL").map(str::to_owned),
                 ..client::CacheSettings::default()
             },
-            ..Settings::new(target.supernodes.clone(), target.ca_pem.clone())
+            ..defaults
         };
         let (client, console) = (Client::connect(settings).await?, self.console.clone());
         client.connection().on_wait(move |reason| console.note_above_bar(reason));

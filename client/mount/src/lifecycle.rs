@@ -51,6 +51,9 @@ impl Filesystem {
             let id = (random.number() >> 1).max(1);
             let unsaved = list_unsaved(options.recovery_directory.clone()).await;
             let cache = DiskCache::open(options.cache_directory.clone(), options.cache_bytes_max, clock.clone()).await;
+            // A reader is opened without waiting, so the near clusters must be known before the first one.
+            let location = client.connection().location().await;
+            tracing::debug!(?location, "located the mount");
             let sent = Moment { monotonic: clock.now(), wall: clock.wall() };
             let mut reply =
                 client.mounts().register(register_request(id, &options, wire::Step::Begin, 0, &cache, unsaved)).await?;

@@ -350,10 +350,10 @@ impl CopyReader {
         ranked.into_iter().map(|(_, _, copy)| copy.clone()).collect()
     }
 
-    /// 0 for a copy on the gateway's machine, 1 on the host of the node that the client first connected to, 2 in that
+    /// 0 for a copy on the client's machine, 1 on the host of the node that the client first connected to, 2 in that
     /// node's zone, and 3 for any other.
     fn distance(&self, copy: &ChunkCopy) -> u8 {
-        if !self.router.host.is_empty() && *self.router.host == copy.host {
+        if !copy.host.is_empty() && self.router.settings.host == copy.host {
             return 0;
         }
         let distance = self.router.with_home(|home| match home.location.name == copy.cluster.name {

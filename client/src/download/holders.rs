@@ -41,7 +41,7 @@ pub(super) struct Holders {
 }
 
 struct State {
-    /// In the supernodes' order of preference.
+    /// Healthy and near clusters first.
     clusters: Vec<Arc<Cluster>>,
     refreshed: Instant,
     refresh_pause: Duration,

@@ -162,7 +162,7 @@ pub(super) async fn resolve(
     request: names::ResolveRequest,
 ) -> Result<Version, Error> {
     let version = request.version.map(VersionId::new);
-    let found = Version::from_reply(router, path, &router.resolve(request).await?)?;
+    let found = Version::from_first_reply(router, path, &router.resolve(request).await?).await?;
     if version.is_some_and(|wanted| Some(wanted) != found.entry.version()) {
         return Err(Error::protocol("a different version than requested"));
     }
@@ -186,7 +186,7 @@ pub(super) fn resolve_request(
 }
 
 fn clusters_of(router: &Router, reply: &names::ResolveReply) -> Result<Vec<Arc<Cluster>>, Error> {
-    reply.clusters.iter().map(|location| router.cluster(location)).collect()
+    router.sort_by_distance(&reply.clusters).into_iter().map(|location| router.cluster(location)).collect()
 }
 
 fn ticket_of(router: &Router, reply: &names::ResolveReply) -> Ticket {
@@ -200,6 +200,18 @@ fn window_of(reply: &names::ResolveReply, size: u64) -> Result<Option<Arc<Window
 }
 
 impl Version {
+    /// Like [`Version::from_reply`], for a client that may not know yet which clusters are near.
+    pub(super) async fn from_first_reply(
+        router: &Arc<Router>,
+        path: &RemotePath,
+        reply: &names::ResolveReply,
+    ) -> Result<Self, Error> {
+        if reply.clusters.len() > 1 || reply.part.is_some() {
+            router.locate().await;
+        }
+        Self::from_reply(router, path, reply)
+    }
+
     pub(super) fn from_reply(
         router: &Arc<Router>,
         path: &RemotePath,

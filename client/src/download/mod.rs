@@ -91,7 +91,7 @@ pub(crate) async fn run(
     let shutdown = options.shutdown.clone();
     let work = Box::pin(async {
         let version = match resolved {
-            Some(reply) => Version::from_reply(router, path, &reply)?,
+            Some(reply) => Version::from_first_reply(router, path, &reply).await?,
             None => manifest::find(router, path, options.version).await?,
         };
         read_version(version, sink, options).await

@@ -204,6 +204,8 @@ impl Router {
             protocol_version_min: PROTOCOL_VERSION_MIN,
             protocol_version_max: PROTOCOL_VERSION,
             agent: self.settings.agent.clone(),
+            host: self.settings.host.clone(),
+            site: self.settings.site.clone(),
         }
     }
 
@@ -221,6 +223,7 @@ impl Router {
             )));
         }
         self.learn_members(&reply);
+        self.learn_location(&reply);
         self.set_small_file_bytes_max(reply.inline_file_bytes_max);
         *self.chunk_bytes_min.lock() = reply.chunk_bytes_min;
         self.queues.feature_level.store(reply.feature_level, Ordering::Relaxed);

@@ -24,7 +24,7 @@ impl Router {
     /// The router for a gateway's own calls. `tls` presents the gateway's certificate.
     pub(crate) fn for_gateway(settings: Settings, tls: Reloadable<ClientConfig>, host: &str) -> Self {
         let pools = LoginPools::new(tls.clone(), DescriptorBudget::of_process().idle_connections_max());
-        let settings = Settings { token: None, ca_pem: String::new(), ..settings };
+        let settings = Settings { token: None, ca_pem: String::new(), host: host.to_owned(), ..settings };
         let router = Self::with_tls(settings, tls, pools.data_tls.clone());
         let groups = router.groups.with_separate_deadlines();
         Self { groups, login_pools: Some(Arc::new(pools)), host: host.into(), ..router }

@@ -6,10 +6,12 @@ use std::sync::atomic::AtomicBool;
 use parking_lot::Mutex;
 use proto::names::v1 as names;
 
+use super::location::Locator;
+
 /// Receives the addresses of all known supernodes.
 pub(crate) type MembersListener = Arc<dyn Fn(Vec<String>) + Send + Sync>;
 
-/// Whether the first `Hello` has succeeded, and the home cluster, if any. A gateway's routers share this state.
+/// The results of `Hello`, and the home cluster, if any. A gateway's routers share this state.
 #[derive(Default)]
 pub(super) struct DiscoveryState {
     pub(super) is_complete: AtomicBool,
@@ -17,6 +19,7 @@ pub(super) struct DiscoveryState {
     /// The control addresses in the latest reply to `Hello`.
     pub(super) supernodes: Mutex<Vec<String>>,
     pub(super) listener: Mutex<Option<MembersListener>>,
+    pub(super) locator: Arc<Locator>,
 }
 
 /// The home cluster, and the host and zone of the node that the client contacted first. The client treats that host and

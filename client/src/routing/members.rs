@@ -45,6 +45,7 @@ async fn follow(router: Weak<Router>, clock: Clock) {
             // A supernode without a leader may have an old list.
             if let Some(reply) = reply.filter(|reply| reply.supernodes.iter().any(|member| member.leader)) {
                 router.learn_members(&reply);
+                router.learn_location(&reply);
                 break;
             }
         }

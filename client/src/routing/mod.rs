@@ -17,6 +17,7 @@ mod forwarding;
 mod home;
 mod key_login;
 mod levels;
+mod location;
 mod login_pools;
 mod members;
 mod node_health;
@@ -25,6 +26,7 @@ mod release;
 mod report_cache_use;
 mod report_copies;
 mod request_queue;
+mod round_trips;
 mod session;
 mod time;
 mod transfer_batches;
@@ -118,7 +120,7 @@ pub(crate) struct Router {
     pub(crate) long_polls: Semaphore,
     /// One permit for each chunk that transfers may have in flight beyond their usual windows.
     pub(crate) extra_chunks: Arc<Semaphore>,
-    /// The machine of a gateway, whose nodes it prefers. Empty for other clients.
+    /// The machine of a gateway, whose nodes it prefers for writes. Empty for other clients.
     pub(crate) host: Arc<str>,
     pub(crate) descriptors: DescriptorBudget,
 }

@@ -163,7 +163,7 @@ async fn open_session(
         avoided_cluster_ids,
         only_existing,
         request_id: router.item_request_id(),
-        ..names::OpenUploadRequest::default()
+        writer_site: router.writer_site().await,
     };
     let is_small = expected.size.is_some_and(|size| size <= BATCHED_FILE_BYTES_MAX);
     let convoy = (expected.repeatable && is_small).then(|| router.join_convoy());

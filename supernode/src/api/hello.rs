@@ -1,5 +1,7 @@
 //! The first call on a connection: refuses old clients, agrees on the protocol version, and returns the supernodes'
-//! addresses and the replicated time of the names group.
+//! addresses, the replicated time of the names group, and the location of the client.
+
+use std::net::SocketAddr;
 
 use common::error::Kind;
 use proto::error::{ErrorCode, RpcError};
@@ -8,6 +10,7 @@ use proto::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, release};
 
 use crate::context::call::Call;
 use crate::context::convert;
+use crate::core::location_map::Clues;
 use crate::model::upgrade::old_levels;
 
 pub(super) async fn handle(call: Call, request: wire::HelloRequest) -> Result<wire::HelloReply, RpcError> {
@@ -41,5 +44,20 @@ pub(super) async fn handle(call: Call, request: wire::HelloRequest) -> Result<wi
         inline_file_bytes_max: call.context.inline_file_bytes_max().get(),
         chunk_bytes_min: Some(call.context.config.limits.chunk_bytes_min.get()),
         dedupe_window_millis: call.context.config.timings.dedupe_window.as_millis(),
+        location: locate(&call, &request),
     })
+}
+
+fn locate(call: &Call, request: &wire::HelloRequest) -> Option<wire::ClientLocation> {
+    let locations = &call.context.locations;
+    if !locations.lock().has_several_clusters() {
+        return None;
+    }
+    // Other callers must not learn the names of machines and sites, or the addresses of nodes (P9).
+    if call.require_gateway().is_err() && !call.has_login_token() {
+        return Some(wire::ClientLocation { needs_login: true, ..wire::ClientLocation::default() });
+    }
+    let peer = call.peer_address().parse::<SocketAddr>().ok().map(|peer| peer.ip().to_canonical());
+    let address = peer.filter(|ip| !ip.is_loopback()).map(|ip| ip.to_string()).unwrap_or_default();
+    Some(locations.lock().locate(Clues { setting: &request.site, address: &address, host: &request.host }))
 }

@@ -17,6 +17,7 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::registry::v1::Affiliation;
+use proto::ticket::Purpose;
 use proto::{AUTHORIZATION_HEADER, IDEMPOTENCY_BORN_HEADER, IDEMPOTENCY_KEY_HEADER};
 use rusqlite::Connection;
 use server::admission::{Admission, RequestPermit};
@@ -32,6 +33,7 @@ use crate::context::request_key::{Replies, RequestKey};
 use crate::context::row::Row;
 use crate::context::trail::Trail;
 use crate::context::{Context, affiliation, convert};
+use crate::core::permission::ANONYMOUS;
 use crate::model::clusters::cluster::Cluster;
 use crate::model::error::{ApplyError, split_refusal};
 use crate::model::requests;
@@ -144,6 +146,15 @@ impl Call {
     /// Whether the connection has carried no valid token yet.
     pub(crate) fn is_unauthenticated(&self) -> bool {
         self.peer.as_ref().is_some_and(|peer| matches!(peer.holder(), Holder::Source(_)))
+    }
+
+    /// Whether the token is a user's login that has not expired. It may be revoked, so this check grants no right.
+    pub(crate) fn has_login_token(&self) -> bool {
+        let token = BASE64_URL_SAFE_NO_PAD.decode(&self.token).unwrap_or_default();
+        self.context.keyring.verify(self.context.now(), &token).is_ok_and(|body| {
+            matches!(body.purpose, Some(Purpose::Session(_) | Purpose::KeySession(_)))
+                && body.principal().user != ANONYMOUS
+        })
     }
 
     /// Records that the call carries a valid token of `user`.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use common::error::Kind;
+use common::site::domain;
 use prost::Message;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
@@ -11,6 +12,7 @@ use proto::trace::TraceParent;
 use crate::context::call::Call;
 use crate::context::memory::fold_waits::ReadId;
 use crate::context::{Context, convert};
+use crate::model::clusters::overview::Source;
 use crate::model::patches::chain::Position;
 use crate::model::versions::locate::{ContentLocation, Located};
 
@@ -72,7 +74,11 @@ pub(crate) fn to_wire(context: &Context, content: Located) -> wire::ResolveReply
     let mut reply = wire::ResolveReply { part, patches: content.patches, gone: content.is_gone, ..Default::default() };
     match content.holder {
         ContentLocation::Clusters(sources) => {
-            reply.clusters = sources.iter().map(|source| convert::cluster(&source.cluster, &context.reports)).collect();
+            for Source { cluster, is_impaired, .. } in &sources {
+                let site = if sources.len() > 1 { domain(&cluster.name, &cluster.site) } else { "" };
+                let location = convert::cluster(cluster, &context.reports);
+                reply.clusters.push(wire::ClusterLocation { site: site.into(), is_impaired: *is_impaired, ..location });
+            }
         }
         ContentLocation::Names(bytes) => reply.content = Some(bytes.into()),
         ContentLocation::Unfolded(_) => {}

@@ -110,6 +110,7 @@ pub(crate) fn cluster(cluster: &Cluster, reports: &ClusterReports) -> wire::Clus
         name: cluster.name.clone(),
         generation: cluster.generation.get(),
         members: cluster.members.0.members.iter().map(endpoint).collect(),
+        ..wire::ClusterLocation::default()
     }
 }
 

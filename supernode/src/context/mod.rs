@@ -63,6 +63,7 @@ use crate::context::memory::passwords::Passwords;
 use crate::context::memory::running_requests::RunningRequests;
 use crate::context::memory::watch_state::WatchState;
 use crate::context::names_group::NamesGroup;
+use crate::core::location_map::LocationMap;
 use crate::core::placement::Policy;
 use crate::core::pressure::Pressure;
 use crate::core::room::{Redundancy, Room};
@@ -106,6 +107,8 @@ pub(crate) struct Context {
     pub(crate) encryption: EncryptionReports,
     pub(crate) gateways: GatewayRegistry,
     pub(crate) caller_links: CallerLinks,
+    /// Guards the clusters and the sites of the machines.
+    pub(crate) locations: Mutex<LocationMap>,
     /// Upload sessions that have no row yet.
     pub(crate) sessions: OpenSessions,
     pub(crate) search_index: Arc<SearchIndex>,

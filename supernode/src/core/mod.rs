@@ -14,6 +14,7 @@ pub(crate) mod id_token;
 pub(crate) mod key_id;
 pub(crate) mod layout;
 pub(crate) mod limits;
+pub(crate) mod location_map;
 pub(crate) mod metadata;
 pub(crate) mod next_step;
 pub(crate) mod node;

@@ -58,6 +58,7 @@ async fn say_hello(context: &Context, address: &str) -> Option<HelloReply> {
         protocol_version_min: PROTOCOL_VERSION_MIN,
         protocol_version_max: PROTOCOL_VERSION,
         agent: "restored supernode".to_owned(),
+        ..HelloRequest::default()
     };
     let answer = send_encoded(channel, HelloRequest::PATH, Request::new(request.encode_request()));
     let reply = context.clock.timeout(ANSWER_WAIT_MAX, answer).await?.ok()?;

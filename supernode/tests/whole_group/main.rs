@@ -13,6 +13,7 @@ mod delegations;
 mod encryption;
 mod groups;
 mod hostile;
+mod locations;
 mod machines;
 mod public;
 mod purposes;

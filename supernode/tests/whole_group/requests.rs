@@ -42,7 +42,7 @@ async fn login_with_password_returns_token() {
     let newer = names::HelloRequest {
         protocol_version_min: proto::PROTOCOL_VERSION + 1,
         protocol_version_max: 9,
-        agent: String::new(),
+        ..names::HelloRequest::default()
     };
     assert_eq!(code(anonymous.hello(newer).await), "E_PROTOCOL");
     let older = names::HelloRequest { protocol_version_min: 1, protocol_version_max: 2, ..hello() };

@@ -11,6 +11,7 @@ mod home;
 mod limits;
 mod links;
 mod local;
+mod near;
 mod outage;
 mod patched;
 mod publishing;

@@ -502,6 +502,7 @@ pub(crate) fn hello() -> names::HelloRequest {
         protocol_version_min: proto::PROTOCOL_VERSION_MIN,
         protocol_version_max: proto::PROTOCOL_VERSION,
         agent: "test".to_owned(),
+        ..names::HelloRequest::default()
     }
 }
 

@@ -17,6 +17,7 @@ use crate::secret;
 use client::Client;
 use client::buckets::UsageBreakdown;
 use client::names::{NewUser, Role, User};
+use client::overlay::OwnLocation;
 
 /// Creates, lists, changes and removes users.
 #[derive(Clone, Debug, clap::Subcommand)]
@@ -172,16 +173,35 @@ fn role_parser() -> impl TypedValueParser<Value = Role> {
 pub(crate) async fn whoami(context: &Context) -> Result<(), Failure> {
     let connection = context.connection(None).await?;
     let user = connection.client.users().whoami().await?;
+    let location = connection.client.connection().location().await;
+    if location.is_site_unknown {
+        context.console.warn("DBFS_SITE is ignored, because no site or cluster has that name");
+    }
+    let place = context.console.name_out(&describe_location(&location));
+    let OwnLocation { cluster, site, .. } = location;
     let Some(id) = connection.access_key_id else {
         let buckets = connection.client.buckets().list().await?;
         let own = buckets.iter().filter(|details| details.owner == user.name);
         let usage: Option<UsageBreakdown> = own.map(|details| details.usage).sum();
         let holders = usage.and_then(describe_breakdown).map(|text| format!("; {text}")).unwrap_or_default();
-        let text = || describe(context, &user) + &holders;
-        return context.console.answer(&WithExtra { extra: json!({ "usage": usage }), object: &user }, text);
+        let text = || describe(context, &user) + &holders + &place;
+        let extra = json!({ "usage": usage, "cluster": cluster, "site": site });
+        return context.console.answer(&WithExtra { extra, object: &user }, text);
     };
-    let text = || context.console.name_out(&format!("{}  access key {id}", user.name));
-    context.console.answer(&WithExtra { extra: json!({ "access_key_id": id }), object: &user }, text)
+    let text = || context.console.name_out(&format!("{}  access key {id}", user.name)) + &place;
+    let extra = json!({ "access_key_id": id, "cluster": cluster, "site": site });
+    context.console.answer(&WithExtra { extra, object: &user }, text)
+}
+
+/// The end of the line of `whoami`; empty if the location is unknown.
+fn describe_location(location: &OwnLocation) -> String {
+    match (&location.cluster, &location.site) {
+        (_, None) => String::new(),
+        (Some(cluster), Some(site)) if cluster == site => format!("; in cluster {cluster}"),
+        (Some(cluster), Some(site)) => format!("; in cluster {cluster}, site {site}"),
+        (None, Some(site)) if location.is_measured => format!("; nearest to {site} by round-trip time"),
+        (None, Some(site)) => format!("; in site {site}"),
+    }
 }
 
 fn print(context: &Context, user: &User) -> Result<(), Failure> {

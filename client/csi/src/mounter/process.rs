@@ -34,7 +34,7 @@ impl Launcher {
         command.arg("--").arg(&volume.mount.path).arg(&volume.mount.directory);
         // The state directory has no profiles.
         command.env("XDG_CONFIG_HOME", state_directory).env_remove("DBFS_PROFILE");
-        command.env("DBFS_ENDPOINTS", &self.endpoints).env("DBFS_CA", &self.ca);
+        command.env("DBFS_ENDPOINTS", &self.endpoints).env("DBFS_CA", &self.ca).env("DBFS_MACHINE", &self.host);
         command.env("DBFS_ACCESS_KEY_ID", &volume.key_id).env("DBFS_SECRET_ACCESS_KEY", &volume.key_secret);
         command
     }

@@ -117,6 +117,7 @@ impl Names for Supernode {
             };
             Ok(HelloReply {
                 chunk_bytes_min: None,
+                location: None,
                 protocol_version: state.protocol_version,
                 names_group_id: vec![9; 16].into(),
                 names_time_millis: 5_000 + me as u64,

@@ -313,6 +313,7 @@ impl State {
                     leader: false,
                 })
                 .collect(),
+            ..names::ClusterLocation::default()
         }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use common::error::Kind;
 use common::ids::ClusterGeneration;
 use common::time::ClusterTime;
-use consensus::{FeatureLevel, SpaceUse};
+use consensus::SpaceUse;
 use prost::bytes::Bytes;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
@@ -18,8 +18,8 @@ use crate::model::apply_context::ApplyContext;
 use crate::model::clusters::cluster::{self, Cluster, ClusterNumber};
 use crate::model::clusters::{founding, scan, site, site_change};
 use crate::model::command::{ApplyResult, DONE, Declaration, Effects, LogCommand};
-use crate::model::counter;
 use crate::model::fields::parse_cluster_id;
+use crate::model::{counter, levels};
 
 /// Maximum number of members whose addresses are stored.
 const MEMBERS_MAX: usize = 256;
@@ -35,7 +35,8 @@ impl LogCommand for log::RegisterCluster {
     fn declare(&self) -> Declaration<'_> {
         // The node ids of members are stored inside a message, not as numbers.
         let Self { cluster_id: _, name: _, generation, site: _, members: _ } = *self;
-        Declaration::without_record(FeatureLevel::FIRST, SpaceUse::Frees, [generation], Effects::WATCHED)
+        let level = levels::needed_if(self.members.iter().any(|member| !member.host.is_empty()), levels::SITES);
+        Declaration::without_record(level, SpaceUse::Frees, [generation], Effects::WATCHED)
     }
 
     fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {

@@ -25,19 +25,21 @@ pub(crate) struct Source {
     pub(crate) cluster: Cluster,
     /// The version's id in that cluster.
     pub(crate) stored_as: VersionId,
+    /// The version has several sources, and this one does not report or has a damaged copy.
+    pub(crate) is_impaired: bool,
 }
 
 /// Returns the clusters of `locations`, best first. Among equals the oldest location comes first, so that reads are
 /// distributed over the clusters in the same way as the uploads were.
 pub(crate) fn sources(tables: &Connection, mut locations: Vec<Location>) -> rusqlite::Result<Vec<Source>> {
-    if locations.len() > 1 {
-        let conditions = condition::all(tables)?;
-        let reports = |number| conditions.iter().any(|one| one.number == number && one.reports);
-        locations.sort_by_key(|location| (!reports(location.cluster), location.damaged, location.stored_as));
-    }
+    let has_choice = locations.len() > 1;
+    let conditions = if has_choice { condition::all(tables)? } else { Vec::new() };
+    let reports = |number| conditions.iter().any(|one| one.number == number && one.reports);
+    locations.sort_by_key(|location| (!reports(location.cluster), location.damaged, location.stored_as));
     let mut sources = Vec::new();
-    for Location { cluster, stored_as, .. } in locations {
-        sources.extend(cluster::by_number(tables, cluster)?.map(|cluster| Source { cluster, stored_as }));
+    for Location { cluster, stored_as, damaged, .. } in locations {
+        let is_impaired = has_choice && (damaged || !reports(cluster));
+        sources.extend(cluster::by_number(tables, cluster)?.map(|cluster| Source { cluster, stored_as, is_impaired }));
     }
     Ok(sources)
 }

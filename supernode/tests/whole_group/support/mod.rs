@@ -373,6 +373,7 @@ pub fn hello() -> names::HelloRequest {
         protocol_version_min: proto::PROTOCOL_VERSION_MIN,
         protocol_version_max: proto::PROTOCOL_VERSION,
         agent: "test".to_owned(),
+        ..names::HelloRequest::default()
     }
 }
 

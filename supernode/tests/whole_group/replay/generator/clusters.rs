@@ -32,6 +32,16 @@ pub fn register(name: &str) -> Body {
     Body::RegisterCluster(log::RegisterCluster { cluster_id, name: name.into(), generation: 1, ..Default::default() })
 }
 
+fn register_host(name: &str, host: &str) -> Body {
+    Body::RegisterCluster(log::RegisterCluster {
+        cluster_id: id_of(name),
+        name: name.into(),
+        generation: 1,
+        members: vec![log::Member { node_id: 1, host: host.into(), ..Default::default() }],
+        ..Default::default()
+    })
+}
+
 pub fn replicate(draw: &Draw) -> Body {
     let caller = draw.admin();
     let cluster_id = id_of(draw.one_of(CLUSTERS));
@@ -98,7 +108,8 @@ fn replication_change(draw: &Draw) -> Change {
 pub fn report(draw: &Draw) -> Body {
     let backup = BackupRecord { path: draw.one_of(["a", "b"]).to_owned(), ..Default::default() };
     let step = match draw.below(12) {
-        0..3 => return register(draw.one_of(CLUSTERS)),
+        0..2 => return register(draw.one_of(CLUSTERS)),
+        2 => return register_host(draw.one_of(CLUSTERS), draw.one_of(["", "m1", "m2"])),
         3..7 => Step::RecordBackup(backup),
         7..9 => Step::ForgetBackup(backup),
         9 => Step::ClusterTimeline(draw.below(3)),

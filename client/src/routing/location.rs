@@ -1,0 +1,208 @@
+//! The client's cluster and site, and the order in which it prefers the clusters that store a version.
+//!
+//! Every reply to `Hello` says where the client's machine is, so a running client follows changes. For a machine that
+//! the supernodes do not know, the client measures which sites are near, but only once it transfers a file.
+//!
+//! Invariant: the location is only a preference. No call fails because of it, and no cluster is left out of a read.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use common::task;
+use common::time::Instant;
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
+use parking_lot::Mutex;
+use proto::names::v1::{ClientLocation, ClusterLocation, HelloReply};
+
+use super::Router;
+use super::round_trips::find_near_sites;
+use crate::settings::Seams;
+
+const MEASURE_PERIOD: Duration = Duration::from_secs(60);
+const HELLO_WAIT_MAX: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+pub(super) struct Locator {
+    /// Guards the latest reply and the latest measurement.
+    state: Mutex<State>,
+    /// The task for which the first transfers wait.
+    first_search: OnceLock<Shared<BoxFuture<'static, ()>>>,
+}
+
+#[derive(Default)]
+struct State {
+    reported: ClientLocation,
+    /// The near sites among those of `reported.probes`.
+    measured: BTreeSet<String>,
+    /// When the latest measurement began.
+    measured_at: Option<Instant>,
+    /// Whether a transfer has needed the location.
+    is_used: bool,
+}
+
+impl State {
+    fn learn(&mut self, reported: ClientLocation) {
+        // An expired token does not move the client.
+        if reported.needs_login {
+            self.reported.needs_login = true;
+            return;
+        }
+        if reported.probes != self.reported.probes {
+            self.measured.clear();
+            self.measured_at = None;
+        }
+        self.reported = reported;
+    }
+
+    /// Empty if the site is unknown, or if several are equally near.
+    fn site(&self) -> &str {
+        self.measured.first().filter(|_| self.measured.len() == 1).unwrap_or(&self.reported.site)
+    }
+
+    /// 0 for the client's own cluster, 1 for one in a near site, and 2 for any other.
+    fn distance(&self, cluster: &ClusterLocation) -> u8 {
+        let is_own_site = !cluster.site.is_empty() && cluster.site == self.reported.site;
+        if cluster.name == self.reported.cluster {
+            0
+        } else if is_own_site || self.measured.contains(&cluster.site) {
+            1
+        } else {
+            2
+        }
+    }
+
+    fn sort<'a>(&self, clusters: &'a [ClusterLocation]) -> Vec<&'a ClusterLocation> {
+        let mut sorted = Vec::from_iter(clusters);
+        // The supernodes list silent clusters after those with a damaged copy, and that order is kept.
+        sorted.sort_by_key(|cluster| if cluster.is_impaired { u8::MAX } else { self.distance(cluster) });
+        sorted
+    }
+}
+
+impl Locator {
+    async fn measure(self: Arc<Self>, seams: Seams) {
+        let probes = self.state.lock().reported.probes.clone();
+        let near = find_near_sites(&seams, &probes).await;
+        let mut state = self.state.lock();
+        if state.reported.probes == probes {
+            state.measured = near;
+        }
+    }
+}
+
+impl Router {
+    pub(super) fn learn_location(&self, reply: &HelloReply) {
+        let reported = reply.location.clone().unwrap_or_default();
+        let now = self.settings.seams.clock.now();
+        let mut state = self.entry.locator.state.lock();
+        if reported.is_site_unknown && !state.reported.is_site_unknown {
+            tracing::warn!(site = self.settings.site, "ignoring the configured site: no site or cluster has that name");
+        }
+        state.learn(reported);
+        let is_due = state.measured_at.is_none_or(|at| now.since(at) >= MEASURE_PERIOD);
+        if is_due && state.is_used && !state.reported.probes.is_empty() {
+            state.measured_at = Some(now);
+            task::spawn(Arc::clone(&self.entry.locator).measure(self.settings.seams.clone()));
+        }
+    }
+
+    /// Waits until the client has tried once to find its location. It returns at once if `Hello` has given it.
+    pub(crate) async fn locate(self: &Arc<Self>) {
+        if let Some(search) = self.start_first_search() {
+            search.await;
+        }
+    }
+
+    fn start_first_search(self: &Arc<Self>) -> Option<Shared<BoxFuture<'static, ()>>> {
+        let locator = &self.entry.locator;
+        let mut state = locator.state.lock();
+        state.is_used |= !state.reported.needs_login && state.reported.probes.is_empty();
+        if state.is_used {
+            return None;
+        }
+        drop(state);
+        let start = || task::spawn(Arc::clone(self).search()).map(drop).boxed().shared();
+        Some(locator.first_search.get_or_init(start).clone())
+    }
+
+    async fn search(self: Arc<Self>) {
+        let locator = &self.entry.locator;
+        let seams = &self.settings.seams;
+        // A client that has logged in after its first `Hello` repeats it.
+        let needs_login = locator.state.lock().reported.needs_login;
+        if needs_login {
+            seams.clock.timeout(HELLO_WAIT_MAX, Box::pin(self.hello())).await;
+        }
+        locator.state.lock().measured_at = Some(seams.clock.now());
+        Arc::clone(locator).measure(seams.clone()).await;
+        locator.state.lock().is_used = true;
+    }
+
+    /// The location as the supernodes report it, with the site that the client has measured if they know none.
+    pub(crate) async fn own_location(self: &Arc<Self>) -> ClientLocation {
+        self.locate().await;
+        let state = self.entry.locator.state.lock();
+        ClientLocation { site: state.site().to_owned(), ..state.reported.clone() }
+    }
+
+    /// The site in which the client's new files should stay; empty if it is unknown.
+    pub(crate) async fn writer_site(self: &Arc<Self>) -> String {
+        self.locate().await;
+        self.entry.locator.state.lock().site().to_owned()
+    }
+
+    /// Orders the clusters that store a version: healthy ones first, and among those the nearest. Equal clusters keep
+    /// the supernodes' order.
+    pub(crate) fn sort_by_distance<'a>(&self, clusters: &'a [ClusterLocation]) -> Vec<&'a ClusterLocation> {
+        self.entry.locator.state.lock().sort(clusters)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::names::v1::SiteProbe;
+
+    use super::*;
+
+    fn order(state: &State, impaired: &str) -> String {
+        let cluster = |name: &str, site: &str| ClusterLocation {
+            name: name.to_owned(),
+            site: site.to_owned(),
+            is_impaired: name == impaired,
+            ..ClusterLocation::default()
+        };
+        let clusters = [cluster("alpha", "paris"), cluster("gamma", "lyon"), cluster("beta", "lyon")];
+        Vec::from_iter(state.sort(&clusters).iter().map(|cluster| cluster.name.as_str())).join(" ")
+    }
+
+    fn in_beta() -> ClientLocation {
+        ClientLocation { cluster: "beta".to_owned(), site: "lyon".to_owned(), ..ClientLocation::default() }
+    }
+
+    #[test]
+    fn healthy_clusters_come_first_then_own_cluster_then_own_site() {
+        let mut state = State::default();
+        assert_eq!(order(&state, ""), "alpha gamma beta");
+        state.learn(in_beta());
+        assert_eq!(order(&state, ""), "beta gamma alpha");
+        assert_eq!(order(&state, "beta"), "gamma alpha beta");
+        state.learn(ClientLocation { needs_login: true, ..ClientLocation::default() });
+        assert_eq!(state.site(), "lyon");
+    }
+
+    #[test]
+    fn measured_sites_count_until_the_supernodes_know_the_machine() {
+        let mut state = State::default();
+        state.learn(ClientLocation { probes: vec![SiteProbe::default()], ..ClientLocation::default() });
+        state.measured.insert("lyon".to_owned());
+        assert_eq!(order(&state, ""), "gamma beta alpha");
+        assert_eq!(state.site(), "lyon");
+        state.measured.insert("nice".to_owned());
+        assert_eq!(state.site(), "");
+        state.learn(ClientLocation { site: "paris".to_owned(), ..ClientLocation::default() });
+        assert_eq!(order(&state, ""), "alpha gamma beta");
+        assert_eq!(state.site(), "paris");
+    }
+}
