@@ -267,7 +267,8 @@ impl Snapshots<'_> {
         mut restore: SnapshotRestore,
         mut report: impl FnMut(&SnapshotRestore) + Send,
     ) -> Result<SnapshotRestore, Error> {
-        let (clock, bucket) = (&self.0.0.settings.seams.clock, restore.to.split('/').nth(1).unwrap_or_default());
+        let clock = &self.0.0.settings.seams.clock;
+        let bucket = restore.to.split('/').nth(1).unwrap_or_default();
         let (bucket, mut pause, mut answered) = (bucket.to_owned(), POLL_MIN, clock.now());
         while !restore.finished {
             report(&restore);

@@ -170,7 +170,8 @@ impl<'a> Versions<'a> {
     /// Lists the versions and delete markers of the file at `path`, newest first, page by page. The list is empty if
     /// the path has neither a file nor a history. A page has at most `page_entries_max` entries (default 1000).
     pub fn list(self, path: &RemotePath, page_entries_max: Option<NonZeroU32>) -> Pages<FileVersion> {
-        let (client, path) = (self.0.clone(), path.clone());
+        let client = self.0.clone();
+        let path = path.clone();
         Pages::new(move |token| {
             let (client, path) = (client.clone(), path.clone());
             async move {
@@ -189,7 +190,8 @@ impl<'a> Versions<'a> {
     /// Like [`Versions::list`], for all files below a directory or bucket, in order of key. The directory need not
     /// exist any more.
     pub fn list_below(self, directory: &RemotePath, page_entries_max: Option<NonZeroU32>) -> Pages<FileVersion> {
-        let (client, directory) = (self.0.clone(), directory.clone());
+        let client = self.0.clone();
+        let directory = directory.clone();
         Pages::new(move |token| {
             let (client, directory, prefix) = (client.clone(), directory.clone(), key_prefix(&directory));
             async move {

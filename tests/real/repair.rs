@@ -45,7 +45,8 @@ fn outage_suspends_repair_until_an_administrator_forces_it() {
     );
     let files = installation.generate_directory("files", 40, |_| 40_000);
     installation.run(["upload", "-r", files.to_str().unwrap(), "/admin/files"]).ok();
-    let (leader, all) = (installation.leader_of("alpha"), until("the nodes", || installation.nodes()));
+    let leader = installation.leader_of("alpha");
+    let all = until("the nodes", || installation.nodes());
     let mut others: Vec<&Value> = all.iter().filter(|node| node["name"] != leader.as_str()).collect();
     others.sort_by_key(|node| node["voter"] == true);
     let names: Vec<&str> = others.iter().map(|node| node["name"].as_str().unwrap()).collect();

@@ -138,7 +138,8 @@ impl Transfer<'_> {
         sources.make_contiguous().sort_by_cached_key(|source| plane.is_cut_off_from(source.0));
         let mut damaged = Vec::new();
         while let Some(source) = sources.pop_front() {
-            let (node, offset) = (source.0, self.writer.length());
+            let node = source.0;
+            let offset = self.writer.length();
             let Err(failure) = Box::pin(self.fetch_rest(node, &source.1)).await else {
                 return Ok(());
             };
@@ -175,7 +176,8 @@ impl Transfer<'_> {
     /// sent in batches.
     async fn fetch_small(&mut self, node: NodeId, grant: &Bytes) -> Result<(), Failure> {
         let Self { plane, copy, .. } = *self;
-        let (me, target) = (plane.me(), plane.target(node)?);
+        let me = plane.me();
+        let target = plane.target(node)?;
         let getting = async {
             let chunk = async { plane.peers().pipeline_for_gets(&target).await?.get(copy.request(grant, 0)).await };
             chunk.await.map_err(|error| failure::from_delegate_error(me, error))

@@ -304,7 +304,8 @@ async fn connection_that_never_reads_is_evicted() {
     let cluster = with_connections(1).await;
     let (_reader, mut writer) = connect_raw(&cluster).await;
     let without_grant = GetRequest { grant: Vec::new(), ..get_request_as(&cluster, 9, 1) };
-    let (data, sums) = (vec![1; DATA_BYTES_MAX], [0; 16]);
+    let data = vec![1; DATA_BYTES_MAX];
+    let sums = [0; 16];
     let mut number = RequestNumber::new(1);
     // Send until the node can no longer write its refusals and stops reading.
     loop {

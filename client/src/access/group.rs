@@ -48,7 +48,8 @@ impl Groups<'_> {
 
     /// Lists all groups if the caller is an admin, and otherwise the caller's groups. `name` selects one group.
     pub fn list(self, name: Option<&str>) -> Pages<Group> {
-        let (client, name) = (self.0.clone(), name.unwrap_or_default().to_owned());
+        let client = self.0.clone();
+        let name = name.unwrap_or_default().to_owned();
         Pages::new(move |page_token| {
             let (client, request) = (client.clone(), wire::ListGroupsRequest { name: name.clone(), page_token });
             async move {

@@ -171,7 +171,8 @@ impl Shares<'_> {
 
     /// Lists the unexpired links at or below `path` that the caller has created or manages, sorted by path.
     pub fn list_below(self, path: &RemotePath) -> Pages<Share> {
-        let (client, path) = (self.0.clone(), path.to_string());
+        let client = self.0.clone();
+        let path = path.to_string();
         Pages::new(move |page_token| {
             let (client, request) = (client.clone(), wire::ListSharesBelowRequest { path: path.clone(), page_token });
             async move {

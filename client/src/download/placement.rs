@@ -134,7 +134,8 @@ async fn read_placement(
 
 impl Placement {
     async fn add_chunks(&mut self, version: &Version) -> Result<(), Error> {
-        let (first, base) = (version.page(0, PAGE_CHUNKS_MAX).await?, self.chunks.len() as u32);
+        let first = version.page(0, PAGE_CHUNKS_MAX).await?;
+        let base = self.chunks.len() as u32;
         let (count, cluster) = (first.chunk_count, Arc::clone(&first.cluster));
         if self.cluster.is_none() {
             (self.cluster_id, self.cluster) = (Some(cluster.id), Some(cluster.name.clone()));

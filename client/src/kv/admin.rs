@@ -82,7 +82,8 @@ impl Stores<'_> {
     /// # Errors
     /// `NotFound`, `E_KV_LOST`, or `E_KV_NOT_READY` after [`crate::Limits::outcome_wait_max`].
     pub async fn wait_for(self, name: &str) -> Result<StoreInfo, Error> {
-        let (clock, wait_max) = (&self.0.0.settings.seams.clock, self.0.0.settings.limits.outcome_wait_max);
+        let clock = &self.0.0.settings.seams.clock;
+        let wait_max = self.0.0.settings.limits.outcome_wait_max;
         let (begun, mut healthy_since) = (clock.now(), None);
         loop {
             let reason = match self.info(name).await {

@@ -109,7 +109,8 @@ impl Files<'_> {
         let request = wire::SearchRequest { ignore_case, words, directories, details, ..query.into_request(path) };
         let client = self.0.clone();
         Pages::new(move |page_token| {
-            let (client, request) = (client.clone(), wire::SearchRequest { page_token, ..request.clone() });
+            let client = client.clone();
+            let request = wire::SearchRequest { page_token, ..request.clone() };
             async move {
                 let mut reply: wire::SearchReply = client.read("search", request).await?;
                 reply.entries.retain(|entry| further.matches_time(entry));
@@ -119,7 +120,8 @@ impl Files<'_> {
     }
 
     pub(super) fn list_pages(self, request: wire::ListRequest) -> Pages {
-        let (client, total) = (self.0.clone(), Arc::new(OnceLock::new()));
+        let client = self.0.clone();
+        let total = Arc::new(OnceLock::new());
         let reported = Arc::clone(&total);
         let pages = Pages::new(move |page_token| {
             let (client, total) = (client.clone(), Arc::clone(&reported));

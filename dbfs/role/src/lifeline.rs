@@ -30,7 +30,8 @@ pub(crate) fn exit_with_parent(shutdown: &Shutdown, clock: &Clock) {
             let _ = gone.send(());
         }
     });
-    let (shutdown, clock) = (shutdown.clone(), clock.clone());
+    let shutdown = shutdown.clone();
+    let clock = clock.clone();
     task::spawn(async move {
         if parent_gone.await.is_ok() {
             tracing::info!("the parent process has died: shutting down");

@@ -296,7 +296,8 @@ pub fn check_startup(valid: Result<(), impl Error + 'static>, identity: &Path, d
 
 /// Fails if another user owns the directory, because the server would be unable to read the new files.
 pub fn check_owner(disk: &Path) -> Result<(), Failure> {
-    let (own, owner) = (rustix::process::geteuid().as_raw(), disk.metadata().map(|found| found.uid()));
+    let own = rustix::process::geteuid().as_raw();
+    let owner = disk.metadata().map(|found| found.uid());
     if owner.is_ok_and(|owner| owner != own) {
         let message = format!("another user owns {}, and would be unable to read the new files", disk.display());
         return Err(Failure::new(Exit::Denied, ErrorCode::LocalFile, message).hint("run it as the user of the node"));

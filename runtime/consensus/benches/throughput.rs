@@ -93,7 +93,10 @@ where
     let stop = Shutdown::new();
     let mut running = Vec::new();
     for task in 0..tasks {
-        let (call, count, micros, stop) = (call.clone(), Arc::clone(&count), Arc::clone(&micros), stop.clone());
+        let call = call.clone();
+        let count = Arc::clone(&count);
+        let micros = Arc::clone(&micros);
+        let stop = stop.clone();
         running.push(tokio::spawn(async move {
             let mut number = task << 32;
             while !stop.is_triggered() {

@@ -89,7 +89,9 @@ impl Setup {
     fn dbfs(sources: &[(UniformFiles, Files)], index: usize) -> Self {
         let mut dbfs =
             Installation::start_with_gateways(Shape { supernodes: 1, clusters: 1, nodes: NODES }, 1, SETTINGS);
-        let (s3, is_coded, is_degraded) = (s3_of(&dbfs), index > 0, index == 2);
+        let s3 = s3_of(&dbfs);
+        let is_coded = index > 0;
+        let is_degraded = index == 2;
         s3.wait_until_writable();
         dbfs.run(["heal", "pause"]).ok();
         if is_coded {

@@ -64,7 +64,8 @@ COMMIT;
 
 /// Starts an installation with the files of [`GENERATE`], and waits for its search index.
 pub(crate) async fn start_with_names(names: &str) -> Installation {
-    let (mut installation, clock) = (Installation::start(Shape::SMALLEST), Clock::real());
+    let mut installation = Installation::start(Shape::SMALLEST);
+    let clock = Clock::real();
     let name = &installation.processes[0].name.clone();
     let has_index = |it: &Installation| (it.metric(name, "dbfs_search_index_ready") > 0.0).then_some(());
     until("the index", || has_index(&installation));
@@ -139,7 +140,8 @@ async fn measure_browsing(client: &Client) {
     for pattern in ["ZEBRA", "no such name", "JPG 0765432", "img 4711", "img 471", "*.JPG"] {
         let query = SearchQuery { pattern: pattern.to_owned(), page_entries_max, ..SearchQuery::default() };
         print_median(&format!("first 100 entries with -iwd {pattern}"), async || {
-            let (mut pages, mut found) = (client.files().search_with(&RemotePath::root(), query.clone(), loose), 0);
+            let mut pages = client.files().search_with(&RemotePath::root(), query.clone(), loose);
+            let mut found = 0;
             while found < 100
                 && let Some(page) = pages.next_page().await.unwrap()
             {

@@ -57,7 +57,8 @@ fn check_migration(source: &StoppedInstallation) {
     for _ in 0..2 {
         target.salvage(0, source, "");
     }
-    let (bucket, download) = (format!("/{BUCKET}"), target.installation.scratch().join("download"));
+    let bucket = format!("/{BUCKET}");
+    let download = target.installation.scratch().join("download");
     target.installation.run(["download", "-r", &bucket, &format!("{}/", download.display())]).ok();
     assert_eq!(files_in(&download), current_files());
     assert_eq!(target.installation.run(["trash", "list", &bucket, "--json"]).ok().out, "");

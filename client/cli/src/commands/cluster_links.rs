@@ -37,7 +37,8 @@ pub(super) async fn change(context: &Context, args: LinkArgs, is_linked: bool) -
 }
 
 pub(super) async fn list(context: &Context) -> Result<(), Failure> {
-    let (console, report) = (&context.console, context.connection(None).await?.client.monitoring().report().await?);
+    let console = &context.console;
+    let report = context.connection(None).await?.client.monitoring().report().await?;
     if console.is_json() {
         return console.document(&json!({ "links": report.overlay.links }));
     }

@@ -148,7 +148,8 @@ impl Report<'_> {
         further.details = true;
         let mut pages = self.client.files().browse(directory, ListOptions::default(), further);
         // The listing is in order of name, but the output is in order of path, in which `a-b` precedes `a/`.
-        let (mut usage, mut delayed) = (Usage::empty(directory), Vec::<Entry>::new());
+        let mut usage = Usage::empty(directory);
+        let mut delayed = Vec::<Entry>::new();
         let mut page = Vec::new().into_iter();
         loop {
             let next = page.next();

@@ -70,7 +70,8 @@ pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
 
 /// Returns the report, and says which of its counts are incomplete.
 async fn report(context: &Context) -> Result<Report, Failure> {
-    let (console, report) = (&context.console, context.connection(None).await?.client.monitoring().report().await?);
+    let console = &context.console;
+    let report = context.connection(None).await?.client.monitoring().report().await?;
     for cluster in report.clusters.iter().filter(|cluster| !cluster.unreadable_unknown_because.is_empty()) {
         let name = console.name(&cluster.name);
         let reason = &cluster.unreadable_unknown_because;

@@ -81,7 +81,9 @@ impl Preview {
 
 /// Prints the lost files and those on offline disks.
 pub(super) async fn print_unreadable(console: &Console, client: &Client) -> Result<(), Failure> {
-    let (mut listing, mut lost, mut offline) = (client.losses().references(Selection::Unreadable), 0, 0);
+    let mut listing = client.losses().references(Selection::Unreadable);
+    let mut lost = 0;
+    let mut offline = 0;
     while let Some(page) = listing.next_page().await? {
         for reference in page {
             *(if reference.lost { &mut lost } else { &mut offline }) += 1;

@@ -30,7 +30,8 @@ pub struct ProbeResults {
 pub async fn probe_servers(context: &Context, ca_pem: &str, installation: &Report) -> Result<ProbeResults, Failure> {
     let connector = |alpn| tls::client_config(ca_pem, alpn).map(|config| TlsConnector::from(Arc::new(config)));
     let failed = |error: tls::Error| Failure::of(ErrorCode::Identity, common::error::chain(&error));
-    let (control, data) = (connector(ALPN_CONTROL).map_err(failed)?, connector(ALPN_BULK).map_err(failed)?);
+    let control = connector(ALPN_CONTROL).map_err(failed)?;
+    let data = connector(ALPN_BULK).map_err(failed)?;
     let addresses = members(installation).flat_map(|(member, role)| {
         let both = [(&control, &member.control), (&data, &member.data)];
         both.into_iter().filter(|(_, address)| !address.is_empty()).map(move |to| (member, role.clone(), to))
@@ -42,7 +43,9 @@ pub async fn probe_servers(context: &Context, ca_pem: &str, installation: &Repor
         let unreachable = |reason| format!("{} cannot be reached from here at {address}: {reason}", member.name);
         shown.map_err(unreachable).map(|shown| expires_soon(context, &member.name, &shown).filter(|_| is_first))
     });
-    let (mut addresses, mut unreachable, mut expiring) = (0, Vec::new(), Vec::new());
+    let mut addresses = 0;
+    let mut unreachable = Vec::new();
+    let mut expiring = Vec::new();
     for outcome in join_all(reached).await {
         addresses += 1;
         match outcome {

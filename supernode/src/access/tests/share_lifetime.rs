@@ -203,7 +203,8 @@ fn manager_lists_and_revokes_the_links_of_others_below_the_managed_path() {
     ok(group.grant("ada", "/ada", "bob", Rights::READ));
     ok(create(&mut group, "bob", link(5, "/ada/a/d-2")));
     let listed = |group: &TestGroup, user: &str, path: &str| {
-        let (now, caller) = (group.time(), group.as_caller(user));
+        let now = group.time();
+        let caller = group.as_caller(user);
         let (mut numbers, mut after) = (Vec::new(), (String::new(), 0));
         loop {
             let page = read::list_shares(&group.tables, caller, &path.parse().unwrap(), (&after.0, after.1), now, 2);

@@ -250,16 +250,24 @@ impl Run {
             let listed = listed.map(|entries| by_name(entries.into_iter().map(|entry| entry.path).collect()));
             assert_eq!(listed, children, "sorted: {case}");
         }
+        self.compare_trash(own, at);
+    }
 
-        let (mut items, mut next) = (Vec::new(), Some(raft_server::row::NUMBER_MAX));
+    fn compare_trash(&self, actor: &Actor, at: &str) {
+        let model = &self.model;
+        let tables = &self.group.tables;
+        let caller = self.group.as_caller(&actor.login);
+        let path = at.parse().unwrap();
+        let mut items = Vec::new();
+        let mut next = Some(raft_server::row::NUMBER_MAX);
         while let Some(before) = next {
             let asked = trash::read::Listing { path: &path, before, limit: 4, rows_max: 7, parts: false };
-            let page = trash::read::list(tables, own_caller, &asked, ClusterTime::default()).unwrap_or_default();
+            let page = trash::read::list(tables, caller, &asked, ClusterTime::default()).unwrap_or_default();
             items.extend(page.items.into_iter().map(|listed| listed.item.path));
             next = page.next;
         }
-        let trashed = model.trash.iter().rev().filter(|path| within(path, at) && model.may(own, path, Rights::LIST));
-        assert_eq!(items, trashed.cloned().collect::<Vec<_>>(), "trash: {case}");
+        let trashed = model.trash.iter().rev().filter(|path| within(path, at) && model.may(actor, path, Rights::LIST));
+        assert_eq!(items, trashed.cloned().collect::<Vec<_>>(), "trash: {} at {at}", actor.login);
     }
 }
 

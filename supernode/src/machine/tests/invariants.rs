@@ -171,7 +171,9 @@ impl TestGroup {
         let above: BTreeMap<u64, (u64, usize)> =
             directories.iter().map(|(id, parent, name, _)| (*id, (*parent, name.len()))).collect();
         let mut climb = |parent: u64, name: &str, file: Option<u64>| {
-            let (mut at, mut bytes, mut depth) = (parent, 1 + name.len() as u64, 1);
+            let mut at = parent;
+            let mut bytes = 1 + name.len() as u64;
+            let mut depth = 1;
             while let Some((up, length)) = above.get(&at) {
                 let found = counted.entry(at).or_default();
                 found[0] += u64::from(file.is_some());

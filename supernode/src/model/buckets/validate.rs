@@ -95,7 +95,8 @@ fn authorize(at: ApplyContext<'_>, caller: Caller, name: &str, config: &BucketCo
 
 fn set_history(tables: &Connection, update: &mut Update, config: &mut BucketConfig) -> Result<(), ApplyError> {
     let old = update.current_settings(tables)?;
-    let (was_locked, mut new) = (old.object_lock.is_some(), old);
+    let was_locked = old.object_lock.is_some();
+    let mut new = old;
     let versioning = config.versioning.map(VersioningState::try_from).transpose().map_err(invalid)?;
     let versioning = match versioning.or((config.object_lock == Some(true)).then_some(VersioningState::Enabled)) {
         Some(VersioningState::Off) if old.versioning() == VersioningState::Off => None,

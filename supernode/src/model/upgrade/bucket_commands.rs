@@ -82,6 +82,10 @@ pub(crate) fn of_cluster_policy(command: &log::SetClusterPolicy) -> BucketConfig
 }
 
 pub(crate) fn of_tier_policy(command: &SetPolicy) -> BucketConfig {
-    let (tier_moves, tier_after_millis) = (command.moves, command.after_millis);
-    BucketConfig { tier: command.tier.clone(), tier_moves, tier_after_millis, ..BucketConfig::default() }
+    BucketConfig {
+        tier: command.tier.clone(),
+        tier_moves: command.moves,
+        tier_after_millis: command.after_millis,
+        ..BucketConfig::default()
+    }
 }

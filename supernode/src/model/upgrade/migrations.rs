@@ -199,7 +199,8 @@ fn create_trashed_keys(tables: &Connection) -> rusqlite::Result<()> {
 /// Binds the links that were created below [`old_levels::SHARE_TARGETS`], and deletes those that have lost their
 /// meaning. A file that was deleted and created again cannot be told from an overwritten one, so its link stays.
 fn bind_shares(tables: &Connection) -> rusqlite::Result<()> {
-    let (query, mut last) = ("SELECT key_id FROM shares WHERE key_id > ?1 ORDER BY key_id LIMIT 1", 0);
+    let query = "SELECT key_id FROM shares WHERE key_id > ?1 ORDER BY key_id LIMIT 1";
+    let mut last = 0;
     while let Some(id) = row::first::<u64>(tables, query, [sql(last)])? {
         last = id;
         let share = share::by_login(tables, id)?.ok_or_else(|| unreadable("a share link has no key"))?;

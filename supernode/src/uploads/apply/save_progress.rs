@@ -33,7 +33,8 @@ impl LogCommand for log::SaveProgress {
     fn apply(&self, at: ApplyContext<'_>) -> ApplyResult {
         let caller = fields::caller(at, self.caller)?;
         validate(self)?;
-        let (upload, user) = (UploadId::new(self.upload_id), caller.id);
+        let upload = UploadId::new(self.upload_id);
+        let user = caller.id;
         let session = progress::authorize(at.tables, caller, upload)?;
         if session.state != State::Open {
             let message = format!("upload {upload} has ended");

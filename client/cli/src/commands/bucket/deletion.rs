@@ -189,7 +189,8 @@ async fn check_unlocked(client: &Client, bucket: &RemotePath, now: WallTime) -> 
 
 /// Moves all versions in `bucket` to the trash, and removes its delete markers.
 async fn delete_all_versions(client: &Client, bucket: &RemotePath) -> Result<(), client::Error> {
-    let (mut pages, mut page) = (client.versions().list_below(bucket, None), Some(Vec::new()));
+    let mut pages = client.versions().list_below(bucket, None);
+    let mut page = Some(Vec::new());
     while let Some(mut versions) = page {
         // Fetch the next page before deleting, because its page token refers to a version on the current page.
         page = pages.next_page().await?;
