@@ -88,7 +88,7 @@ pub(crate) const SAFEGUARDS: FeatureLevel = FeatureLevel::new(20);
 
 /// Settings for all machines, and withdrawn invitations.
 pub(crate) const SETTINGS: FeatureLevel = FeatureLevel::new(21);
-/// An edited version costs only its own bytes, and a bucket's trash gives way to every limit of its own writes (P8).
+/// An edited version costs only its own bytes, and a write that reaches any limit purges its bucket's trash (P8).
 pub(crate) const SPACE_RULES: FeatureLevel = SETTINGS;
 /// The holder of a recalled delegation reports the paths in its queue, and reads of other paths do not wait.
 pub(crate) const UNSENT_PATHS: FeatureLevel = SETTINGS;
