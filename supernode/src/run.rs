@@ -98,7 +98,7 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
         Ok(Step::Done) => return process.run_until_shutdown(Ok(())).await,
         Ok(_) => {}
         // Tables below the floor are raised only once the port is served. The loop "succession" asks then.
-        Err(error) if error.code == ErrorCode::Starting => {}
+        Err(error) if error.code == ErrorCode::BelowFloor => {}
         Err(error) => tracing::warn!(%error, "cannot ask the clusters whether the supernodes were rebuilt"),
     }
     process.serve(listener, tls.clone(), routes(&context))?;

@@ -31,7 +31,7 @@ fn explain_low_level(address: &str, level: u32, program: &InspectReply) -> RpcEr
         "" => format!("{supernode} is at feature level {level}, and this client needs level {PREVIOUS_NAMES_LEVEL}"),
         reason => format!("{supernode} does not serve: {reason}"),
     };
-    RpcError::new(Kind::Retry, ErrorCode::Starting, message)
+    RpcError::new(Kind::Retry, ErrorCode::BelowFloor, message)
 }
 
 #[cfg(test)]

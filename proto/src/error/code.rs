@@ -47,6 +47,7 @@ error_codes! {
     Address = "E_ADDRESS",
     AttemptConflict = "E_ATTEMPT_CONFLICT",
     BadReceipt = "E_BAD_RECEIPT",
+    BelowFloor = "E_BELOW_FLOOR",
     BlockCorrupt = "E_BLOCK_CORRUPT",
     BodyIncomplete = "E_BODY_INCOMPLETE",
     Bucket = "E_BUCKET",

@@ -16,7 +16,7 @@ pub fn group_error(error: &Error) -> RpcError {
         Error::OutcomeUnknown => return RpcError::outcome_unknown(Kind::Retry),
         Error::Order { code, reason, hint } => return RpcError::new(error.kind(), code.clone(), reason).hint(*hint),
         Error::Retry { .. } | Error::Closed => ErrorCode::NoLeader,
-        Error::BelowFloor { .. } => ErrorCode::Starting,
+        Error::BelowFloor { .. } => ErrorCode::BelowFloor,
         Error::Busy => ErrorCode::Busy,
         Error::TooLarge { .. } => ErrorCode::TooLarge,
         Error::Level { .. } => ErrorCode::FeatureLevel,

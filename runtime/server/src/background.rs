@@ -135,9 +135,9 @@ impl PeriodicLoop {
     }
 
     /// Counts a step. Logs when the loop starts failing, when the failure gets worse, and when the loop recovers. A
-    /// server that is still starting is no failure.
+    /// refusal below the floor is no failure, because every new group passes through that state.
     fn record(&mut self, outcome: Result<Step, RpcError>) -> Result<Step, RpcError> {
-        if outcome == Ok(Step::NotYet) || outcome.as_ref().is_err_and(|error| error.code == ErrorCode::Starting) {
+        if outcome == Ok(Step::NotYet) || outcome.as_ref().is_err_and(|error| error.code == ErrorCode::BelowFloor) {
             return Ok(Step::NotYet);
         }
         let (name, before) = (self.name, self.failure);
@@ -239,7 +239,8 @@ mod tests {
             (Err(full()), Failure::Lasting),
             (Err(busy()), Failure::Lasting),
             (Ok(Step::Idle), Failure::None),
-            (Err(RpcError::new(Kind::Retry, ErrorCode::Starting, "starting")), Failure::None),
+            (Err(RpcError::new(Kind::Retry, ErrorCode::BelowFloor, "below the floor")), Failure::None),
+            (Err(RpcError::new(Kind::Retry, ErrorCode::Starting, "no key yet")), Failure::Passing),
         ] {
             let _ = one.record(outcome);
             assert_eq!(one.failure, expected);

@@ -44,6 +44,9 @@ codes! {
     AttemptConflict, Conflict, "A node already holds different data for this attempt to write a chunk, and rejected the new data. The client sends the chunk again as a new attempt.", "";
     BadReceipt, Integrity, "A node's receipt does not match the data that the client sent. The client sends the \
         chunk to other nodes.", "if it happens again, check the memory and the network of that node";
+    BelowFloor, Unavailable, "A server's metadata has not reached the lowest feature level at which the server answers \
+        requests. New and upgraded groups pass through this state.",
+        "run the command again; if it lasts, start a majority of the group's voters, and upgrade or stop older members";
     BlockCorrupt, Integrity, "A block of stored data failed its checksum. Readers use another copy.", "if it \
         happens more than once on one node, replace its disk";
     BodyIncomplete, Usage, "The body of an HTTP request ended early. No file was created or replaced.",
