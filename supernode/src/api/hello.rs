@@ -11,7 +11,6 @@ use proto::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, release};
 use crate::context::call::Call;
 use crate::context::convert;
 use crate::core::location_map::Clues;
-use crate::model::upgrade::old_levels;
 
 pub(super) async fn handle(call: Call, request: wire::HelloRequest) -> Result<wire::HelloReply, RpcError> {
     if let Some(old) = release::of_old_client(&request.agent) {
@@ -39,7 +38,8 @@ pub(super) async fn handle(call: Call, request: wire::HelloRequest) -> Result<wi
         names_group_id: status.cluster_id.bytes().to_vec().into(),
         names_time_millis: call.context.group.time().settled.as_millis(),
         supernodes: convert::supernodes(&status),
-        takes_batches: call.context.group.level() >= old_levels::INLINE_FILES,
+        // Clients of release 0.4.0 send no batches without it.
+        takes_batches: true,
         feature_level: call.context.group.level().get(),
         inline_file_bytes_max: call.context.inline_file_bytes_max().get(),
         chunk_bytes_min: Some(call.context.config.limits.chunk_bytes_min.get()),
