@@ -29,7 +29,8 @@ use tonic::codegen::http::{Request, Response};
 
 use super::peer::Peer;
 
-/// The maximum size of a client request, unless [`request_bytes_max`] names another.
+/// The maximum size of a client request, unless [`request_bytes_max`] names another. A test requires a decision for
+/// each request that has a list, a map or bytes.
 const CLIENT_REQUEST_BYTES_MAX: usize = 64 << 10;
 /// The maximum size of a request to [`REGISTRY`]: a full batch of publications, or a report of many nodes.
 const CLUSTER_REQUEST_BYTES_MAX: usize = 8 << 20;
@@ -260,13 +261,95 @@ impl hyper::body::Body for MessageBody {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+    use std::path::Path;
+
     use common::path::COMPONENT_BYTES_MAX;
     use proto::control::Rpc;
     use proto::files::v1 as files;
     use proto::machines::v1 as machines;
     use proto::mounts::v1 as mounts;
+    use protox::prost_reflect::{DescriptorPool, Kind as FieldKind, MessageDescriptor};
 
     use super::*;
+
+    /// The services that are added with `Routes::with_internal`.
+    const INTERNAL_SERVICES: [&str; 6] = ["Audit", "ClusterMetadata", "Nodes", "Raft", "Registry", "Shards"];
+
+    /// The client RPCs whose lists, maps and bytes are meant to fit into [`CLIENT_REQUEST_BYTES_MAX`].
+    const SMALL_RPCS: &[&str] = &[
+        // The client splits these batches by size.
+        "Files/BatchGetManifest",
+        "Files/BatchPlanChunks",
+        "Files/BatchSeal",
+        "Names/BatchDelete",
+        "Names/BatchOpenUpload",
+        "Names/BatchResolve",
+        "Names/BatchStat",
+        "Names/PutFiles",
+        "Objects/BatchGetObject",
+        // These have short lists, or the metadata of one entry.
+        "Access/ChangeMembers",
+        "Access/SaveUploadProgress",
+        "Buckets/ConfigureBucket",
+        "Files/LocateChunk",
+        "Files/PlanChunks",
+        "Files/ReportCopies",
+        "Gateways/Heartbeat",
+        "Losses/ListReferences",
+        "Losses/WriteOff",
+        "Machines/Invite",
+        "Machines/JoinMachine",
+        "Mounts/Lookup",
+        "Mounts/PollDelegations",
+        "Mounts/Register",
+        "Names/MakeDirectory",
+        "Names/OpenUpload",
+        "Overlay/FindCached",
+        "Stores/RecoverStore",
+        // These have only ids, keys, digests, signatures and tickets.
+        "Access/CreateShare",
+        "Files/Abandon",
+        "Files/GetManifest",
+        "Files/GetOutcome",
+        "Kv/Count",
+        "Kv/Scan",
+        "Names/OrderNode",
+        "Names/Resolve",
+        "Objects/Authenticate",
+        "Objects/FindImport",
+        "Objects/GetObject",
+        "Overlay/GetRoute",
+    ];
+
+    fn has_lists_or_bytes(message: &MessageDescriptor) -> bool {
+        message.fields().any(|field| match field.kind() {
+            _ if field.is_list() || field.is_map() => true,
+            FieldKind::Message(inner) => has_lists_or_bytes(&inner),
+            kind => kind == FieldKind::Bytes,
+        })
+    }
+
+    #[test]
+    fn client_request_with_lists_or_bytes_has_its_own_limit_or_is_declared_small() {
+        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto/proto");
+        let files = std::fs::read_dir(&source).unwrap().map(|entry| entry.unwrap().path());
+        let pool = DescriptorPool::from_file_descriptor_set(protox::compile(files, [&source]).unwrap()).unwrap();
+        let mut with_default = BTreeSet::new();
+        for service in pool.services().filter(|service| !INTERNAL_SERVICES.contains(&service.name())) {
+            for method in service.methods().filter(|method| has_lists_or_bytes(&method.input())) {
+                let path = format!("/{}/{}", service.full_name(), method.name());
+                if request_bytes_max(&path, false) == CLIENT_REQUEST_BYTES_MAX {
+                    with_default.insert(format!("{}/{}", service.name(), method.name()));
+                }
+            }
+        }
+        let declared: BTreeSet<String> = SMALL_RPCS.iter().map(|name| (*name).to_owned()).collect();
+        let undeclared = Vec::from_iter(with_default.difference(&declared));
+        assert!(undeclared.is_empty(), "add {undeclared:?} to `request_bytes_max` or to `SMALL_RPCS`");
+        let outdated = Vec::from_iter(declared.difference(&with_default));
+        assert!(outdated.is_empty(), "remove {outdated:?} from `SMALL_RPCS`");
+    }
 
     #[track_caller]
     fn assert_fits<Q: Rpc>(request: &Q) {
