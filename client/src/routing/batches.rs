@@ -72,7 +72,14 @@ impl Router {
     /// No supernode answered, or the whole request was refused. Unless the error is a denial, this call may still have
     /// stored the file.
     pub(crate) async fn put_file(self: &Arc<Self>, file: names::FilePut) -> Result<StoredFile, Error> {
-        let stored = self.enqueue(file).await?;
+        let mut stored = self.enqueue(file.clone()).await?;
+        // A file that lacks clusters is certainly not stored, and continues as an ordinary upload.
+        let needs_repeat = |it: &names::Refusal| is_transient(it) && it.code != ErrorCode::NotEnoughClusters;
+        if stored.outcome.refusal.as_ref().is_some_and(needs_repeat) {
+            let request = names::PutFilesRequest { files: vec![file], repeats_singly: false };
+            let mut outcomes = Box::pin(put_files(self, request)).await?;
+            stored = outcomes.pop().ok_or_else(|| Error::protocol("an item without an outcome"))??;
+        }
         if stored.outcome.status.is_some() {
             self.record_bytes_moved();
         }
@@ -163,6 +170,31 @@ impl Router {
     }
 }
 
+pub(super) fn is_transient(refusal: &names::Refusal) -> bool {
+    Kind::from_code(refusal.kind).is_passing()
+}
+
+/// Sends a batch, or else repeats one file that a batch may have stored. A transient refusal of that file fails its
+/// request, which is then retried like any other.
+async fn put_files(router: &Router, request: names::PutFilesRequest) -> Outcomes<StoredFile> {
+    let is_repeat = !request.repeats_singly;
+    let spec = CallSpec::leader("store small files", router.supernodes());
+    let undecided = &UndecidedAttempts::default();
+    let send = |attempt: Attempt| -> Answer<'_, Bytes> { undecided.send(attempt) };
+    let call = Call::new(spec, request).with_observer(Some(&send));
+    let reply = match decode::<names::PutFilesRequest>(router.call(call)).await {
+        Err(error) if error.is_denied() && (is_repeat || undecided.exist()) => {
+            let message = format!("an attempt got no answer, and the next was denied: {}", chain(&error));
+            let source = Box::new(RpcError::new(Kind::Retry, ErrorCode::OutcomeUnknown, message));
+            return Err(Error::Call { call: "store small files", source });
+        }
+        reply => reply?,
+    };
+    let (durability, places) = (reply.durability.unwrap_or_default(), Arc::from(reply.places));
+    let stored = |outcome| Ok(StoredFile { outcome, durability, places: Arc::clone(&places) });
+    Ok(reply.outcomes.into_iter().map(stored).collect())
+}
+
 /// The number of elements in the lists of an inline file's `purpose`.
 fn count_pairs(purpose: &Purpose) -> usize {
     match purpose {
@@ -189,21 +221,7 @@ impl Item for names::FilePut {
     }
 
     async fn send(router: &Router, files: Vec<Self>) -> Outcomes<Self::Reply> {
-        let spec = CallSpec::leader("store small files", router.supernodes());
-        let undecided = &UndecidedAttempts::default();
-        let send = |attempt: Attempt| -> Answer<'_, Bytes> { undecided.send(attempt) };
-        let call = Call::new(spec, names::PutFilesRequest { files }).with_observer(Some(&send));
-        let reply = match decode::<names::PutFilesRequest>(router.call(call)).await {
-            Err(error) if error.is_denied() && undecided.exist() => {
-                let message = format!("an attempt got no answer, and the next was denied: {}", chain(&error));
-                let source = Box::new(RpcError::new(Kind::Retry, ErrorCode::OutcomeUnknown, message));
-                return Err(Error::Call { call: "store small files", source });
-            }
-            reply => reply?,
-        };
-        let (durability, places) = (reply.durability.unwrap_or_default(), Arc::from(reply.places));
-        let stored = |outcome| Ok(StoredFile { outcome, durability, places: Arc::clone(&places) });
-        Ok(reply.outcomes.into_iter().map(stored).collect())
+        put_files(router, names::PutFilesRequest { files, repeats_singly: true }).await
     }
 }
 

@@ -13,6 +13,7 @@ use proto::files::v1 as files;
 use proto::names::v1 as names;
 use tokio::sync::oneshot;
 
+use super::batches::is_transient;
 use super::convoy::{ConvoyMember, Step};
 use super::request_queue::{Batcher, Overlap};
 use super::{CallSpec, Cluster, Router};
@@ -113,8 +114,9 @@ impl Batched for names::OpenUploadRequest {
 
     async fn send(router: &Router, _: &Router, items: Vec<Self>) -> Replies<Self> {
         let spec = without_retries(CallSpec::leader("open upload", router.supernodes()));
-        let reply = router.ask(spec, names::BatchOpenUploadRequest { items }).await?;
-        Ok(reply.outcomes.into_iter().map(Some).collect())
+        let reply = router.ask(spec, names::BatchOpenUploadRequest { items, repeats_singly: true }).await?;
+        let is_final = |outcome: &names::OpenUploadOutcome| !outcome.refusal.as_ref().is_some_and(is_transient);
+        Ok(reply.outcomes.into_iter().map(|outcome| is_final(&outcome).then_some(outcome)).collect())
     }
 }
 

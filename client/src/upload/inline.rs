@@ -136,6 +136,10 @@ impl Put<'_> {
                 self.router.set_small_file_bytes_max(0);
                 return Ok(None);
             }
+            if refusal.code == ErrorCode::NotEnoughClusters {
+                // An ordinary upload retries this refusal without delaying other files.
+                return Ok(None);
+            }
             return Err(not_started_error(self.path, Error::Call { call: "upload", source: Box::new(refusal) }));
         };
         if status.state() != names::UploadState::Published {

@@ -158,6 +158,22 @@ async fn file_refused_for_inline_storage_is_uploaded_to_a_cluster() {
 }
 
 #[tokio::test]
+async fn file_with_a_transient_refusal_is_retried_on_its_own() {
+    let (fake, client) = start().await;
+    let refuse_file = |code: &str| {
+        fake.world.state().file_refusals.push_back(RpcError::new(Kind::Retry, code, "as the test asked"));
+    };
+    refuse_file("E_OUTCOME_UNKNOWN");
+    assert!(store(&client, "/me/f", b"x").await.cluster.is_none());
+    assert_eq!(fake.world.count("put files"), 2);
+
+    refuse_file("E_NOT_ENOUGH_CLUSTERS");
+    fake.world.refuse("open upload", Kind::Retry, "E_NOT_ENOUGH_CLUSTERS");
+    assert!(store(&client, "/me/g", b"x").await.cluster.is_some());
+    assert!(store(&client, "/me/h", b"x").await.cluster.is_none(), "other files stay inline");
+}
+
+#[tokio::test]
 async fn a_refusal_is_final() {
     let (_fake, client) = start().await;
     put(&client, b"old", UploadOptions::default()).await.unwrap();

@@ -28,6 +28,21 @@ pub(crate) fn split_outcome<R>(result: Result<R, RpcError>) -> Result<(Option<R>
     }
 }
 
+/// Like [`split_outcome`], for an upload. Its bucket or its cluster may be unavailable while those of the other items
+/// are not. Such a refusal therefore fails only this item, if the client `repeats_singly`.
+/// Errors: another supernode leads, or the request must wait as a whole, because of the load or a recall.
+pub(crate) fn split_upload_outcome<R>(
+    result: Result<R, RpcError>,
+    repeats_singly: bool,
+) -> Result<(Option<R>, Option<wire::Refusal>), RpcError> {
+    match result {
+        Err(error) if repeats_singly && matches!(error.kind, Kind::Retry | Kind::Stale) => {
+            Ok((None, Some(error.into())))
+        }
+        result => split_outcome(result),
+    }
+}
+
 /// Returns the page size: the requested one, capped at the configured limit.
 /// Errors: `Invalid`: the requested size is 0, so the listing would never make progress.
 pub(crate) fn page_limit(context: &Context, asked: Option<u32>) -> Result<usize, RpcError> {

@@ -199,13 +199,17 @@ async fn small_files_are_kept_by_a_majority() {
     for at in 0..40_u8 {
         files.push(root.small_file(&format!("/root/dir/f{at}"), &vec![at; 50 * usize::from(at)]).await);
     }
-    let reply = root.put_files(names::PutFilesRequest { files: files.clone() }).await.unwrap();
+    let reply = root.put_files(names::PutFilesRequest { files: files.clone(), repeats_singly: false }).await.unwrap();
     assert!(reply.outcomes.iter().all(|one| one.status.is_some()), "{:?}", reply.outcomes);
     assert_eq!((reply.durability.unwrap().copies, reply.places.len()), (2, 3));
     let mut wrong = root.small_file("/root/wrong", b"x").await;
     wrong.digest = vec![0; 32].into();
     let large = root.small_file("/root/large", &[0; (16 << 10) + 1]).await;
-    let refused = root.put_files(names::PutFilesRequest { files: vec![wrong, large] }).await.unwrap().outcomes;
+    let refused = root
+        .put_files(names::PutFilesRequest { files: vec![wrong, large], repeats_singly: false })
+        .await
+        .unwrap()
+        .outcomes;
     assert_eq!([0, 1].map(|at| refused[at].refusal.clone().unwrap().code), ["E_DIGEST", "E_NOT_INLINE"]);
     three.supernodes.remove(leader).stop().await;
 
@@ -225,7 +229,7 @@ async fn small_files_are_kept_by_a_majority() {
     let empty = next.resolve(resolving("/root/dir/f0", false)).await.unwrap();
     assert_eq!(empty.entry.unwrap().size, 0, "every client can read an empty file");
     // A retry gets the same reply. An ordinary upload that reuses one of the idempotency keys finds the stored file.
-    let again = next.put_files(names::PutFilesRequest { files: files.clone() }).await.unwrap();
+    let again = next.put_files(names::PutFilesRequest { files: files.clone(), repeats_singly: false }).await.unwrap();
     let versions = |reply: &names::PutFilesReply| -> Vec<u64> {
         reply.outcomes.iter().map(|one| one.status.as_ref().unwrap().upload_id).collect()
     };

@@ -7,6 +7,7 @@
 mod admin_key;
 mod affiliation;
 mod audit;
+mod batches;
 mod buckets;
 mod changes;
 mod delegations;

@@ -124,7 +124,7 @@ impl FloodContext {
         let key = || common::random::Random::system().bytes::<16>();
         let paths = || (0..ITEMS_PER_REQUEST_MAX).map(|number| format!("/{}/small-{number}", self.user.name));
         let files = paths().map(|path| small_file(self.time, &path, key())).collect();
-        let _ = names.put_files(self.user.request(names::PutFilesRequest { files })).await;
+        let _ = names.put_files(self.user.request(names::PutFilesRequest { files, repeats_singly: false })).await;
         let deletion = |path| names::Deletion {
             request: Some(names::DeleteRequest { path, ..names::DeleteRequest::default() }),
             idempotency_key: key().to_vec().into(),

@@ -222,11 +222,11 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
         }
         "names.v1.Names/BatchOpenUpload" => {
             let items = vec![open(world.time, "/owner/further", [9; 16])];
-            ask_item!(batch_open_upload(names::BatchOpenUploadRequest { items }))
+            ask_item!(batch_open_upload(names::BatchOpenUploadRequest { items, repeats_singly: false }))
         }
         "names.v1.Names/PutFiles" => {
             let files = vec![small_file(world.time, "/owner/small", [8; 16])];
-            ask_item!(put_files(names::PutFilesRequest { files }))
+            ask_item!(put_files(names::PutFilesRequest { files, repeats_singly: false }))
         }
         "names.v1.Names/BatchStat" => {
             ask_item!(batch_stat(names::BatchStatRequest {

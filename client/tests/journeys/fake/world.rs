@@ -116,6 +116,8 @@ pub(crate) struct State {
     pub(crate) renames: Vec<bool>,
     /// The encoded replies to mutating calls, by idempotency key.
     pub(crate) answered: BTreeMap<String, Vec<u8>>,
+    /// The refusals of the next small files, one for each.
+    pub(crate) file_refusals: VecDeque<RpcError>,
     script: BTreeMap<&'static str, VecDeque<Fault>>,
     pub(super) allows_unused_faults: bool,
     pub(crate) calls: Vec<&'static str>,
@@ -392,6 +394,9 @@ impl State {
             status: None,
             refusal: Some(RpcError::new(Kind::Conflict, code, "as the test asked").into()),
         };
+        if let Some(error) = self.file_refusals.pop_front() {
+            return Ok(names::PutOutcome { status: None, refusal: Some(error.into()) });
+        }
         let known = self.uploads.iter().find(|(_, upload)| upload.key == file.idempotency_key).map(|(id, _)| *id);
         if let Some(id) = known {
             return Ok(names::PutOutcome { status: Some(self.status_of(id)?), ..Default::default() });

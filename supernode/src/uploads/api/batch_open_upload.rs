@@ -22,7 +22,7 @@ pub(crate) async fn handle(
         open_upload::open(&call, session, item).await.inspect_err(|error| call.trail.record_if_denied(error))
     };
     for opened in join_all(request.items.into_iter().map(open)).await {
-        let (reply, refusal) = batch::split_outcome(opened)?;
+        let (reply, refusal) = batch::split_upload_outcome(opened, request.repeats_singly)?;
         outcomes.push(wire::OpenUploadOutcome { reply, refusal });
     }
     Ok(wire::BatchOpenUploadReply { outcomes })

@@ -26,12 +26,13 @@ pub(crate) async fn handle(call: Call, request: wire::PutFilesRequest) -> Result
         session.check(context).await?;
     }
     let (bytes_max, copies) = (context.inline_file_bytes_max(), context.group.copies());
+    let repeats_singly = request.repeats_singly;
     let put = |file: wire::FilePut| async move {
         let call = call.of_item(&file.request_id);
         let (status, refusal) = match put(&call, session, file, (bytes_max, copies)).await {
-            // This refusal is transient, but must not fail the files of other buckets.
+            // This refusal lasts as long as a site is down, so it must not fail other files of any client.
             Err(error) if error.code == ErrorCode::NotEnoughClusters => (None, Some(error.into())),
-            result => batch::split_outcome(result)?,
+            result => batch::split_upload_outcome(result, repeats_singly)?,
         };
         Ok::<_, RpcError>(wire::PutOutcome { status, refusal })
     };

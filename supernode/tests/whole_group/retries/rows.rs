@@ -138,7 +138,7 @@ fn put(table: &Table, path: &str, count: usize) -> names::PutFilesRequest {
             digest: blake3::hash(b"hello").as_bytes().to_vec(),
         })
     };
-    names::PutFilesRequest { files: (0..count).map(file).collect() }
+    names::PutFilesRequest { files: (0..count).map(file).collect(), repeats_singly: false }
 }
 
 /// Has enough metadata to show a dependence on the order of a map.

@@ -221,6 +221,7 @@ calls! {
     delete: DeleteRequest -> DeleteReply,
     batch_stat: BatchStatRequest -> BatchStatReply,
     batch_resolve: BatchResolveRequest -> BatchResolveReply,
+    batch_open_upload: BatchOpenUploadRequest -> BatchOpenUploadReply,
     batch_delete: BatchDeleteRequest -> BatchDeleteReply,
     status: StatusRequest -> StatusReply,
     set_repair: SetRepairRequest -> SetRepairReply,
