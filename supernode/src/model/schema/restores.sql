@@ -75,7 +75,7 @@ CREATE TABLE trashed_series (
 ) STRICT;
 CREATE INDEX trashed_series_by_path ON trashed_series (path, trash_id);
 
--- For a version in the trash, the last row of its key's history that can be older. See `model/trash/series.rs`.
+-- For a version in the trash, its place in its key's history. See `model/trash/series.rs`.
 CREATE TABLE trashed_sequences (
     trash_id INTEGER PRIMARY KEY,
     sequence INTEGER NOT NULL

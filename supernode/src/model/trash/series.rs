@@ -213,17 +213,20 @@ pub(super) fn record_release(tables: &Connection, item: &Item) -> rusqlite::Resu
     if !TABLES.exist(tables)? || !needs(tables, item)? {
         return Ok(0);
     }
-    let mark_open = "UPDATE deletion_series SET is_incomplete = 1 WHERE directory_id = ?1 AND trash_id < ?2";
+    let sequence = sequence_of(tables, item)?;
+    let mark_open = "UPDATE deletion_series SET is_incomplete = 1
+                     WHERE directory_id = ?1 AND trash_id < ?2 AND sequence < ?3";
     let query = "SELECT * FROM trashed_series WHERE path = ?1 AND trash_id > ?2 ORDER BY trash_id LIMIT 1";
     let mut directory = Some(DirectoryId::new(ROOT));
     for path in ancestors(&item.path) {
         let name = path.rsplit('/').next().unwrap_or_default();
         directory = directory.map(|above| tree::child(tables, above, name)).transpose()?.flatten();
         if let Some(id) = directory {
-            row::execute(tables, mark_open, (sql(id), sql(item.id)))?;
+            row::execute(tables, mark_open, (sql(id), sql(item.id), sql(sequence)))?;
         }
         let found: Option<Series> = row::first(tables, query, (path, sql(item.id)))?;
-        if let Some(series) = found.filter(|series| series.after_trash_id < item.id) {
+        if let Some(series) = found.filter(|series| series.after_trash_id < item.id && series.after_sequence < sequence)
+        {
             mark_incomplete(tables, series.trash_id)?;
         }
     }
@@ -252,7 +255,8 @@ pub(crate) fn record_expired_version(tables: &Connection, slot: &Slot, record: &
     Ok(())
 }
 
-/// Records that the version `id`, which has just entered the trash, is newer than its key's history up to `sequence`.
+/// Records the `sequence` of the version `id`, which has just entered the trash: that of its row in the history, or
+/// the one that a current version would have got there.
 pub(in crate::model) fn record_sequence(tables: &Connection, id: VersionId, sequence: u64) -> rusqlite::Result<()> {
     let statement = "INSERT OR REPLACE INTO trashed_sequences SELECT trash_id, ?2 FROM versions WHERE version_id = ?1";
     TABLES.execute(tables, statement, (sql(id), sql(sequence)))
@@ -261,8 +265,15 @@ pub(in crate::model) fn record_sequence(tables: &Connection, id: VersionId, sequ
 /// Whether the version of `item` was published after `record` of the same key. Version ids cannot show that, because
 /// they follow the order in which uploads opened.
 pub(in crate::model) fn is_newer(tables: &Connection, item: &Item, record: &Record) -> rusqlite::Result<bool> {
-    let query = "SELECT EXISTS (SELECT 1 FROM trashed_sequences WHERE trash_id = ?1 AND sequence >= ?2)";
+    let query = "SELECT EXISTS (SELECT 1 FROM trashed_sequences WHERE trash_id = ?1 AND sequence > ?2)";
     TABLES.one(tables, query, (sql(item.id), sql(record.sequence)))
+}
+
+/// The value of [`record_sequence`], or else the highest. An item belongs only to a series that began below it: a rule
+/// may expire a version during a deletion, although that version had left the directory before.
+pub(in crate::model) fn sequence_of(tables: &Connection, item: &Item) -> rusqlite::Result<u64> {
+    let query = "SELECT sequence FROM trashed_sequences WHERE trash_id = ?1";
+    Ok(TABLES.first(tables, query, [sql(item.id)])?.unwrap_or(NUMBER_MAX))
 }
 
 /// The paths of the directories above `path`, beginning with its bucket.

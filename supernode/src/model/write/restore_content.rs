@@ -253,6 +253,9 @@ impl Step<'_> {
             return Ok(Visit::Skipped);
         }
         // An earlier version may have moved from the history to the trash during the deletion.
+        if series::sequence_of(at.tables, item)? <= self.series.after_sequence {
+            return Ok(Visit::Skipped);
+        }
         if item.content()?.version().is_some()
             && let Some(deleted) = self.deleted_version(&(key_of_path(&self.from) + below))?
             && !series::is_newer(at.tables, item, &deleted)?

@@ -350,7 +350,7 @@ impl Editor<'_> {
             _ => trash_item::put_version(tables, id, &origin, trash)?,
         }
         if self.keeps_history() && slot.current == Some(id) {
-            series::record_sequence(tables, id, counter::HISTORY.get(tables)?)?;
+            series::record_sequence(tables, id, counter::HISTORY.get(tables)? + 1)?;
         }
         if self.disposal.is_open {
             open_items::record(self.at, id)?;

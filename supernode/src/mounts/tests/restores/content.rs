@@ -248,6 +248,25 @@ fn version_that_expires_during_the_deletion_does_not_take_the_place_of_the_file(
 }
 
 #[test]
+fn file_that_was_deleted_earlier_is_no_part_of_the_deletion_during_which_its_version_expires() {
+    for is_purged in [false, true] {
+        let mut group = TestGroup::with_home(true);
+        let version = group.entry("/ada/home/sub/f").version;
+        assert_eq!(group.delete("ada", "/ada/home/sub/f", false), "ok");
+        group.now += 62_000;
+        group.delete_part_of_home("/ada/home/a");
+        expire_version(&mut group, version);
+        group.delete_home(Deletion::Command, &["/ada/home/z"]);
+        if is_purged {
+            purge_file(&mut group);
+        }
+        group.restore_all("/ada/home", "", "");
+        assert!(group.node("/ada/home/a").is_some() && group.node("/ada/home/sub/f").is_none());
+        assert_eq!(group.item("/ada/home/sub/f").is_none(), is_purged);
+    }
+}
+
+#[test]
 fn upload_that_opened_first_and_was_published_last_returns() {
     let mut group = TestGroup::with_home(true);
     let slow = group.open("ada", "/ada/home/sub/f");
