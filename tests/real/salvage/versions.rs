@@ -274,6 +274,23 @@ fn deleted_directory_of_the_target_does_not_stand_for_one_with_other_content() {
 }
 
 #[test]
+fn deleted_directory_with_an_unreadable_file_is_added_once_and_reported_each_time() {
+    let source = Store::start();
+    source.admin.ok("bucket create docs");
+    source.put("docs", "dir/intact", "one");
+    source.put("docs", "dir/rotten", &"rotten\n".repeat(10_000));
+    source.admin.ok("delete -r --yes /docs/dir");
+    let source = source.stop();
+    source.damage("rotten", [100, 100]);
+    let target = Store::start();
+    for _ in 0..2 {
+        let ran = target.salvage(9, &source, "");
+        assert_eq!(ran.out.matches("not salvaged: /docs/dir/rotten").count(), 1, "{}", ran.out);
+        assert_eq!(target.trash("docs"), ["/docs/dir"]);
+    }
+}
+
+#[test]
 fn lost_copy_in_the_target_is_replaced_or_reported() {
     let text = "last".repeat(6000);
     let source = Store::start();

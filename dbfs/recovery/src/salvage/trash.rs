@@ -18,7 +18,7 @@ use proto::objects::v1::change::Action;
 use proto::objects::v1::{BucketSettings, Unit, VersioningState};
 
 use super::copy::Copier;
-use super::file::FileContent;
+use super::file::{FileContent, FileReader};
 use super::installation::{Installation, Key};
 use super::report::Report;
 use super::tree::{Item, Tree};
@@ -93,19 +93,33 @@ fn list_intact(target: &Installation, directory: &TrashItem) -> Result<Option<BT
     Ok(Some(files))
 }
 
-/// Whether the target's deleted directory `copy` has exactly the files of `item`, with their content.
+/// Whether the target's deleted directory `copy` has exactly the readable files of `item`, with their content. If so,
+/// reports the unreadable ones, which another copy would lack too (P14).
 fn has_same_files(tree: &mut Tree<'_>, item: &Item, target: &Installation, copy: &TrashItem) -> Result<bool, Failure> {
     let Some(mut files) = list_intact(target, copy)? else { return Ok(false) };
     let report = tree.report;
     let mut is_same = true;
+    let mut unreadable = Vec::new();
     tree.walk_item(item, &mut |entry| {
         let Some(content) = entry.content.as_ref().filter(|_| is_same && !entry.is_marker()) else { return Ok(()) };
         let path = entry.path.as_str().replacen(item.path.as_str(), copy.path.as_str(), 1);
-        let digest = files.remove(&path).map(|version| target.digest_of(&copy.path, version)).transpose()?.flatten();
-        is_same = digest.is_some_and(|digest| content.has_digest(digest.bytes(), &report.shutdown).unwrap_or(false));
+        if let Some(version) = files.remove(&path) {
+            let digest = target.digest_of(&copy.path, version)?;
+            is_same = digest.is_some_and(|it| content.has_digest(it.bytes(), &report.shutdown).unwrap_or(false));
+        } else if let Err(failure) = content.open(&report.shutdown).and_then(FileReader::verify) {
+            unreadable.push((entry.path.clone(), failure));
+        } else {
+            is_same = false;
+        }
         report.check_interrupt()
     })?;
-    Ok(is_same && files.is_empty())
+    if !is_same || !files.is_empty() {
+        return Ok(false);
+    }
+    for (path, failure) in unreadable {
+        report.record_lost_entry(path.as_str(), item.origin, failure)?;
+    }
+    Ok(true)
 }
 
 /// An item and its place before the move.
