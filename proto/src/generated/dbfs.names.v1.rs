@@ -71,6 +71,12 @@ pub struct ClusterLocation {
     pub generation: u64,
     #[prost(message, repeated, tag = "4")]
     pub members: ::prost::alloc::vec::Vec<Endpoint>,
+    /// Only in a ResolveReply with several clusters: the cluster's site, or its name if it has none.
+    #[prost(string, tag = "380")]
+    pub site: ::prost::alloc::string::String,
+    /// Only in a ResolveReply with several clusters: the cluster does not report, or its copy is damaged.
+    #[prost(bool, tag = "381")]
+    pub is_impaired: bool,
 }
 /// Why one item of a request was refused; the fields are those of ErrorDetail. A transient error fails the whole request
 /// instead.
@@ -286,6 +292,12 @@ pub struct HelloRequest {
     /// PROGRAM/VERSION. The programs of DBFS are refused if they are older than the previous release.
     #[prost(string, tag = "3")]
     pub agent: ::prost::alloc::string::String,
+    /// The name of the client's machine.
+    #[prost(string, tag = "380")]
+    pub host: ::prost::alloc::string::String,
+    /// The site or the cluster that the client's settings name. Empty: none.
+    #[prost(string, tag = "381")]
+    pub site: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HelloReply {
@@ -304,7 +316,7 @@ pub struct HelloReply {
     /// PutFiles accepts files of up to this size. 0: inline storage is currently unavailable.
     #[prost(uint64, tag = "6")]
     pub inline_file_bytes_max: u64,
-    /// All supernodes support BatchStat, BatchResolve and BatchDelete.
+    /// Always true: all supernodes support BatchStat, BatchResolve and BatchDelete. Clients of release 0.4.0 read it.
     #[prost(bool, tag = "7")]
     pub takes_batches: bool,
     /// The smallest chunk size that a client should choose for a file of known size. Absent: use the configured size.
@@ -313,6 +325,36 @@ pub struct HelloReply {
     /// The feature level of the supernodes.
     #[prost(uint32, tag = "9")]
     pub feature_level: u32,
+    /// Absent unless the installation has several clusters.
+    #[prost(message, optional, tag = "380")]
+    pub location: ::core::option::Option<ClientLocation>,
+}
+/// Where a client runs. It prefers near clusters for reads and for new files.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClientLocation {
+    /// Empty: unknown, or none.
+    #[prost(string, tag = "1")]
+    pub cluster: ::prost::alloc::string::String,
+    /// As in `OpenUploadRequest.writer_site`.
+    #[prost(string, tag = "2")]
+    pub site: ::prost::alloc::string::String,
+    /// If `site` is empty: the nodes by whose round-trip times the client can find the near sites.
+    #[prost(message, repeated, tag = "3")]
+    pub probes: ::prost::alloc::vec::Vec<SiteProbe>,
+    /// The other fields are withheld, because the call has neither a user's token nor a gateway's certificate.
+    #[prost(bool, tag = "4")]
+    pub needs_login: bool,
+    /// `HelloRequest.site` names no site or cluster, and was ignored.
+    #[prost(bool, tag = "5")]
+    pub is_site_unknown: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SiteProbe {
+    #[prost(string, tag = "1")]
+    pub site: ::prost::alloc::string::String,
+    /// host:port.
+    #[prost(string, tag = "2")]
+    pub address: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LoginRequest {
@@ -573,6 +615,9 @@ pub struct PutFilesRequest {
     /// At least 1, at most 64.
     #[prost(message, repeated, tag = "1")]
     pub files: ::prost::alloc::vec::Vec<FilePut>,
+    /// As in BatchOpenUploadRequest. After such a refusal, the file may have been stored.
+    #[prost(bool, tag = "390")]
+    pub repeats_singly: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FilePut {
@@ -618,10 +663,11 @@ pub struct PutFilesReply {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PutOutcome {
     /// The published upload, or the status left by an earlier request with the same key. Absent: the file was refused, and
-    /// nothing was stored under the key.
+    /// nothing was stored under the key, except as `repeats_singly` describes.
     #[prost(message, optional, tag = "1")]
     pub status: ::core::option::Option<UploadStatus>,
-    /// E_NOT_INLINE means that the file cannot be stored inline now. Open an upload with the same key instead.
+    /// E_NOT_INLINE and E_NOT_ENOUGH_CLUSTERS mean that the file cannot be stored inline now. Open an upload with the same
+    /// key instead.
     #[prost(message, optional, tag = "2")]
     pub refusal: ::core::option::Option<Refusal>,
 }
@@ -710,6 +756,10 @@ pub struct StatOutcome {
 pub struct BatchOpenUploadRequest {
     #[prost(message, repeated, tag = "1")]
     pub items: ::prost::alloc::vec::Vec<OpenUploadRequest>,
+    /// The caller repeats an item on its own if the item's refusal is transient. If false, such a refusal fails the whole
+    /// request, because a client of release 0.4.0 takes every refusal of an item as final.
+    #[prost(bool, tag = "390")]
+    pub repeats_singly: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BatchOpenUploadReply {

@@ -907,6 +907,9 @@ pub struct Member {
     pub data: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", repeated, tag = "4")]
     pub public_keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Since feature level 22: the name of its machine.
+    #[prost(string, tag = "380")]
+    pub host: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MemberList {

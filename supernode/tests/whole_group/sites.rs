@@ -7,7 +7,8 @@ use proto::names::v1 as names;
 use crate::support::{Client, Cluster, Installation, Outcome, ROOT_PASSWORD, Supernode};
 
 async fn put(client: &Client, file: &names::FilePut) -> Outcome<names::PutOutcome> {
-    let mut reply = client.put_files(names::PutFilesRequest { files: vec![file.clone()] }).await?;
+    let mut reply =
+        client.put_files(names::PutFilesRequest { files: vec![file.clone()], repeats_singly: false }).await?;
     Ok(reply.outcomes.remove(0))
 }
 

@@ -274,7 +274,7 @@ mod tests {
     use super::*;
 
     /// The services that are added with `Routes::with_internal`.
-    const INTERNAL_SERVICES: [&str; 6] = ["Audit", "ClusterMetadata", "Nodes", "Raft", "Registry", "Shards"];
+    const INTERNAL_SERVICES: [&str; 7] = ["Audit", "ClusterMetadata", "Nodes", "Pulls", "Raft", "Registry", "Shards"];
 
     /// The client RPCs whose lists, maps and bytes are meant to fit into [`CLIENT_REQUEST_BYTES_MAX`].
     const SMALL_RPCS: &[&str] = &[
@@ -300,6 +300,7 @@ mod tests {
         "Losses/WriteOff",
         "Machines/Invite",
         "Machines/JoinMachine",
+        "Machines/SetMachine",
         "Mounts/Lookup",
         "Mounts/PollDelegations",
         "Mounts/Register",
