@@ -395,11 +395,7 @@ impl<'a> Reconciler<'a> {
         let Plan { case, step, .. } = plan;
         let Case { earlier, failures, ref file, .. } = case;
         self.release_locations(id, file, &step)?;
-        let is_useful = |task: &Task| {
-            matches!(step, NextStep::Copy { .. })
-                && self.cluster(task.target).is_some_and(|target| target.accepts_copies() && target.is_in(&case.place))
-        };
-        let running = earlier.filter(|task| task.upload.is_some() && is_useful(task));
+        let running = earlier.filter(|task| task.upload.is_some() && self.may_continue(&case, task.target, &step));
         if let (Some(obsolete), None) = (earlier.and_then(|task| task.upload), running) {
             self.abort(obsolete)?;
         }
@@ -435,6 +431,15 @@ impl<'a> Reconciler<'a> {
             backlog::set(self.tables, task)?;
         }
         Ok(Some(task))
+    }
+
+    /// Whether a running copy into `target` is still the way to take `step`. A cluster is unavailable during a slow
+    /// election, so its copies wait for it, unless another cluster can take them or a writer waits for them.
+    fn may_continue(&self, case: &Case, target: ClusterNumber, step: &NextStep<ClusterNumber>) -> bool {
+        let NextStep::Copy { target: best, .. } = *step else { return false };
+        let Some(target) = self.cluster(target).filter(|one| one.is_in(&case.place)) else { return false };
+        let may_wait = self.enforces_sites && !case.file.held && !target.dead && !target.draining;
+        target.accepts_copies() || (may_wait && !self.accepts_copies(best))
     }
 
     fn record_departure(&self, case: &Case, need: Option<TaskKind>) -> rusqlite::Result<()> {

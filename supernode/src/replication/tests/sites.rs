@@ -225,3 +225,23 @@ fn silence_dates_from_its_first_commit_until_the_cluster_reports() {
     world.report(1, true, Vec::new());
     assert_eq!(since(&world), None);
 }
+
+/// Starts a copy into beta, which then falls silent and returns. Returns the outcome of the copy's publication.
+fn publish_copy_after_silence(clusters: usize) -> String {
+    let mut world = World::new(TestGroup::new(), clusters);
+    world.set_policy(2, false);
+    (2..clusters).for_each(|at| world.report(at, false, Vec::new()));
+    world.store(0, "/ada/file");
+    let copy = world.copy(1).remove(0);
+    (2..clusters).for_each(|at| world.report(at, true, Vec::new()));
+    for reports in [false, true] {
+        world.report(1, reports, Vec::new());
+        world.finish_scan();
+    }
+    world.publish(&copy)
+}
+
+#[test]
+fn running_copy_waits_for_its_silent_cluster_unless_another_can_take_it() {
+    assert_eq!([2, 3].map(publish_copy_after_silence), ["ok", "E_UPLOAD_ABORTED"]);
+}
