@@ -113,8 +113,12 @@ pub(crate) fn slots(tables: &Connection) -> rusqlite::Result<u32> {
     Ok(if level_of_tables(tables)? >= levels::SITES { SLOTS_MAX } else { 0 })
 }
 
-/// The copies that `target` may begin now, if it has that many `slots`. Moves come last, and leave some slots free for
-/// missing copies.
+/// The part of `slots` that tasks of the kind `need` may fill. Moves leave some slots free for missing copies.
+pub(crate) fn slots_for(need: TaskKind, slots: usize) -> usize {
+    if need == TaskKind::Move { slots * 3 / 4 } else { slots }
+}
+
+/// The copies that `target` may begin now, if it has that many `slots`. Moves come last.
 pub(crate) fn due(
     tables: &Connection,
     target: ClusterNumber,
@@ -130,9 +134,9 @@ pub(crate) fn due(
                  AND need = ?6 AND upload_id IS NULL ORDER BY due_millis, version_id LIMIT ?5";
     let (running, mut chosen) = (running(tables, target)?.len(), Vec::new());
     for (need, held, slots) in
-        [(TaskKind::Copy, true, 2 * slots), (TaskKind::Copy, false, slots), (TaskKind::Move, false, slots * 3 / 4)]
+        [(TaskKind::Copy, true, 2 * slots), (TaskKind::Copy, false, slots), (TaskKind::Move, false, slots)]
     {
-        let free = slots.saturating_sub(running + chosen.len());
+        let free = slots_for(need, slots).saturating_sub(running + chosen.len());
         let mut waiting: Vec<Task> = Vec::new();
         for source in clusters.iter().filter(|one| one.reports) {
             waiting.append(&mut row::all(

@@ -88,7 +88,8 @@ fn choose_due(tables: &Connection, target: ClusterNumber, slots: u32, now: Clust
     let mut bytes = running.iter().map(|task| task.size_bytes).fold(0, u64::saturating_add);
     let mut chosen = Vec::new();
     for task in backlog::due(tables, target, slots, now)? {
-        if task.held || count < backlog::SLOTS_MIN as usize || bytes < SMALL_COPIES_BYTES_MAX {
+        let large_slots = backlog::slots_for(task.need, backlog::SLOTS_MIN as usize);
+        if task.held || count < large_slots || bytes < SMALL_COPIES_BYTES_MAX {
             count += 1;
             bytes = bytes.saturating_add(task.size_bytes);
             chosen.push(task);
