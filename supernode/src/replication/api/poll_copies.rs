@@ -24,7 +24,7 @@ use crate::model::clusters::overview::{Source, bytes_per_second_max, sources};
 use crate::model::clusters::reconcile::{Reconciler, StoredFile, verifies_copies};
 use crate::model::patches::chain::Position;
 use crate::model::patches::{base, fold};
-use crate::replication::apply::lease_copies::is_needed as needs_lease;
+use crate::replication::apply::lease_copies::{self, Urgency};
 
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// How long to wait after the backlog changes, so that one `LeaseCopies` command covers several new files.
@@ -71,18 +71,21 @@ fn uploads_to_keep_open(tables: &Connection, target: ClusterNumber, now: Cluster
     Ok(uploads)
 }
 
-/// Waits until there is something to commit for the cluster `target`. Returns false if [`WAIT_MAX`] passes first.
+/// Waits for at most [`WAIT_MAX`] until the cluster `target` needs a lease. Returns whether there is one to commit.
 async fn wait_for_work(context: &Context, target: ClusterNumber, running: &[u64]) -> Result<bool, RpcError> {
     let begun = context.clock.now();
     loop {
         let changed = context.copies.backlog_changed.notified();
-        let (running, now) = (running.to_vec(), context.now());
-        if context.read_local(move |tables| Ok(needs_lease(tables, target, &running, now)?)).await? {
+        let running = running.to_vec();
+        let now = context.now();
+        let urgency =
+            context.read_local(move |tables| Ok(lease_copies::urgency(tables, target, &running, now)?)).await?;
+        if urgency == Urgency::Now {
             return Ok(true);
         }
         let left = WAIT_MAX.saturating_sub(context.clock.now().since(begun));
         if left.is_zero() || context.clock.timeout(left, changed).await.is_none() {
-            return Ok(false);
+            return Ok(urgency == Urgency::Soon);
         }
         context.clock.sleep(GATHER).await;
     }

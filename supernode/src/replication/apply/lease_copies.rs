@@ -30,6 +30,8 @@ const RENEWAL_PERIOD: Duration = Duration::from_secs(10);
 /// Background copies take more than [`backlog::SLOTS_MIN`] slots only while the running ones are smaller than this in
 /// total. Many large copies at once would be no faster, and each would finish later.
 const SMALL_COPIES_BYTES_MAX: u64 = 256 << 20;
+/// The command and its reply list every running copy. This limits that cost for each copy that the command begins.
+const RUNNING_PER_NEW_COPY_MAX: usize = 8;
 
 impl LogCommand for log::LeaseCopies {
     fn declare(&self) -> Declaration<'_> {
@@ -65,20 +67,35 @@ impl LogCommand for log::LeaseCopies {
     }
 }
 
-/// Whether the command has anything to do for the cluster `target`.
-pub(crate) fn is_needed(
+/// How soon a cluster needs the command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Urgency {
+    /// The command has nothing to do.
+    Never,
+    /// It would add only a few background copies to many running ones, so it may wait for more.
+    Soon,
+    Now,
+}
+
+pub(crate) fn urgency(
     tables: &Connection,
     target: ClusterNumber,
     running: &[u64],
     now: ClusterTime,
-) -> rusqlite::Result<bool> {
+) -> rusqlite::Result<Urgency> {
     let is_current = |open: UploadSession| running.contains(&open.id.get()) && now < open.touched + RENEWAL_PERIOD;
-    for task in backlog::running(tables, target)? {
-        if !open_session(tables, task)?.is_some_and(is_current) {
-            return Ok(true);
+    let leased = backlog::running(tables, target)?;
+    for task in &leased {
+        if !open_session(tables, *task)?.is_some_and(is_current) {
+            return Ok(Urgency::Now);
         }
     }
-    Ok(!choose_due(tables, target, backlog::slots(tables)?, now)?.is_empty())
+    let due = choose_due(tables, target, backlog::slots(tables)?, now)?;
+    if due.is_empty() {
+        return Ok(Urgency::Never);
+    }
+    let is_worthwhile = due.len() * RUNNING_PER_NEW_COPY_MAX >= leased.len() || due.iter().any(|task| task.held);
+    Ok(if is_worthwhile { Urgency::Now } else { Urgency::Soon })
 }
 
 /// The copies that `target` should begin now.

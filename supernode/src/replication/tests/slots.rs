@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use super::*;
+use crate::replication::apply::lease_copies::{Urgency, urgency};
 
 fn store_files(world: &mut World, names: Range<u32>, size: u64) {
     for name in names {
@@ -45,4 +46,20 @@ fn large_moves_leave_slots_for_missing_copies() {
     world.set_place(&["beta"]);
     world.finish_scan();
     assert_eq!(lease(&mut world, 256).len(), 24);
+}
+
+#[test]
+fn background_copies_are_leased_in_batches_and_held_ones_at_once() {
+    let mut world = World::new(TestGroup::new(), 2);
+    world.set_policy(2, false);
+    store_files(&mut world, 0..24, 100);
+    let running = lease(&mut world, 256);
+    let ask = |world: &World| urgency(&world.group.tables, number(1), &running, world.group.time()).unwrap();
+    assert_eq!(ask(&world), Urgency::Never);
+    store_files(&mut world, 24..25, 100);
+    assert_eq!(ask(&world), Urgency::Soon);
+    world.set_policy(2, true);
+    let held = world.upload(0, "/ada/held").unwrap();
+    assert_eq!(world.publish(&held), "E_REPLICATING");
+    assert_eq!(ask(&world), Urgency::Now);
 }
