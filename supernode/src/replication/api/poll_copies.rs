@@ -19,7 +19,7 @@ use crate::context::call::Call;
 use crate::context::{Context, convert};
 use crate::model::buckets::bucket;
 use crate::model::clusters::backlog;
-use crate::model::clusters::cluster::ClusterNumber;
+use crate::model::clusters::cluster::{self, ClusterNumber};
 use crate::model::clusters::overview::{Source, bytes_per_second_max, sources};
 use crate::model::clusters::reconcile::{Reconciler, StoredFile, verifies_copies};
 use crate::model::patches::chain::Position;
@@ -106,10 +106,12 @@ async fn reply(context: &Context, target: ClusterNumber) -> Result<wire::PollCop
     Ok(wire::PollCopiesReply { copies, clusters, bytes_per_second_max })
 }
 
-fn running_copies(
+pub(crate) fn running_copies(
     tables: &Connection,
     target: ClusterNumber,
 ) -> rusqlite::Result<Vec<(wire::ClusterCopy, Vec<Source>)>> {
+    let site = cluster::by_number(tables, target)?.map(|cluster| cluster.site).unwrap_or_default();
+    let is_near = |source: &Source| !site.is_empty() && source.cluster.site == site && !source.is_impaired;
     let mut copies = Vec::new();
     for task in backlog::running(tables, target)? {
         let Some((upload, file)) = task.upload.zip(StoredFile::find(tables, task.version)?) else { continue };
@@ -128,7 +130,7 @@ fn running_copies(
         };
         let mut sources = sources(tables, file.locations)?;
         // Put the target cluster first, so that the repair of a damaged copy reads its intact chunks locally.
-        sources.sort_by_key(|source| source.cluster.number != target);
+        sources.sort_by_key(|source| (source.cluster.number != target, !is_near(source)));
         copies.push((copy, sources));
     }
     Ok(copies)

@@ -8,6 +8,7 @@ use crate::machine::fixture::only;
 use crate::model::buckets::tier_table;
 use crate::model::clusters::overview::Overview;
 use crate::model::clusters::{observation, place};
+use crate::replication::api::poll_copies::running_copies;
 
 impl World {
     /// Gives the clusters their sites, as their configuration files of an earlier release did.
@@ -244,4 +245,19 @@ fn publish_copy_after_silence(clusters: usize) -> String {
 #[test]
 fn running_copy_waits_for_its_silent_cluster_unless_another_can_take_it() {
     assert_eq!([2, 3].map(publish_copy_after_silence), ["ok", "E_UPLOAD_ABORTED"]);
+}
+
+#[test]
+fn copy_reads_from_its_own_site_first() {
+    let mut world = two_sites();
+    world.set_policy(2, false);
+    let file = world.store(2, "/ada/file");
+    world.settle(3);
+    let near = usize::from(world.clusters_of(file).contains(&number(1)));
+    let target = 1 - near;
+    world.set_policy(3, false);
+    world.finish_scan();
+    world.copy(target);
+    let (_, sources) = running_copies(&world.group.tables, number(target)).unwrap().remove(0);
+    assert_eq!(Vec::from_iter(sources.iter().map(|source| source.cluster.number)), [near, 2].map(number));
 }
