@@ -18,6 +18,7 @@ use proto::nodes::v1::PullOrder;
 use proto::registry::v1::ClusterCopy;
 use tokio::sync::watch;
 
+use super::locations::Locations;
 use super::order::order_pull;
 use super::puller::Puller;
 use super::recovery::Recovery;
@@ -30,7 +31,6 @@ use crate::control::upload::content::Content;
 use crate::control::upload::jobs::cancellation;
 use crate::control::upload::links::Links;
 use crate::control::upload::{Kept, Upload};
-use crate::peers::reader::LocatedChunk;
 use crate::peers::{Peer, transfer_error};
 
 /// How long no bytes may arrive from a copy's sources before the copy checks that one of them answers.
@@ -60,8 +60,7 @@ struct FileCopy {
     context: CopyContext,
     source: Source,
     chunk_bytes: u64,
-    /// Guards the replica locations of the first chunk, which are cached until that chunk is read.
-    first_chunk: Mutex<Option<LocatedChunk>>,
+    locations: Locations,
 }
 
 /// Runs until the copy is published or fails, or the sender of `order` is dropped.
@@ -81,7 +80,7 @@ pub(super) async fn copy(
     }
     let recovered = recovery.await.get(&id).cloned().unwrap_or_default();
     let source = Source { links: Arc::clone(&links), arrivals: Arc::clone(&context.arrivals), order };
-    let (peer, mut page) = Box::pin(source.first_page()).await?;
+    let (peer, page) = Box::pin(source.first_page()).await?;
     common::fail::point("replication.located");
     let kept = source.find_kept(VersionId::new(similar_version), &page).await?;
     // A restored cluster looks for kept chunks among the versions with the same path.
@@ -103,8 +102,8 @@ pub(super) async fn copy(
         kept,
         recovered,
     };
-    let first_chunk = Mutex::new(page.chunks.pop().map(|chunk| (peer, chunk)));
-    let file = FileCopy { context, source, chunk_bytes: page.chunk_bytes, first_chunk };
+    let locations = Locations::new(peer, page, links.cluster.clock.now());
+    let file = FileCopy { context, source, chunk_bytes: upload.chunk_bytes, locations };
     let refusal = upload.run(&file, Box::pin(file.source.wait_until_gone())).await?;
     refusal.map_or(Ok(()), |refused| Err(transfer_error(refused.message)))
 }
@@ -203,7 +202,7 @@ impl Content for FileCopy {
     ) -> Result<StoredChunk, ChunkFailure> {
         let located = match earlier {
             Some(location) => Some((links.own_cluster()?, location)),
-            None => self.first_chunk.lock().take_if(|_| put.plan.index == 0),
+            None => self.locations.find(self.source.blob(), put.plan.index).await,
         };
         let (peer, location) = located.unzip();
         let Blob { version, size, digest, ticket, sources, .. } = self.source.blob();

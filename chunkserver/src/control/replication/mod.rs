@@ -8,6 +8,7 @@
 //! copies from the replicas on the nodes' disks (`recovery.rs`).
 pub(crate) mod api;
 mod file;
+mod locations;
 mod order;
 pub(crate) mod puller;
 mod recovery;
