@@ -9,6 +9,7 @@ use common::tls::Role;
 use proto::bulk::receipt::Receipt;
 use proto::control::{CallSpec, Patience, RemoteGroup, Rpc};
 use proto::error::RpcError;
+use proto::files::v1::ChunkPlan;
 use proto::nodes::v1 as wire;
 use raft_server::cluster_levels;
 
@@ -50,6 +51,7 @@ pub(super) async fn order_pull(
             Ok(reply) => reply,
             Err(error) => return Err(blame(node, &error.message)),
         };
+        request.order = request.order.map(name_only);
         let new_bytes = reply.received_bytes.saturating_sub(counted_bytes);
         if new_bytes > 0 {
             counted_bytes += new_bytes;
@@ -78,6 +80,12 @@ pub(super) async fn order_pull(
             request.admitted_bytes = links.is_limited().then_some(counted_bytes);
         }
     }
+}
+
+/// Reduces `order` to the attempt, which names a running pull. The grants and addresses take about 1 KB in each call.
+fn name_only(order: wire::PullOrder) -> wire::PullOrder {
+    let plan = order.plan.map(|plan| ChunkPlan { attempt: plan.attempt, ..ChunkPlan::default() });
+    wire::PullOrder { plan, ..wire::PullOrder::default() }
 }
 
 fn blame(node: NodeId, why: &str) -> ChunkFailure {

@@ -136,7 +136,7 @@ impl Puller {
         let plan = order.plan.unwrap_or_default();
         let offset = u64::from(plan.index).saturating_mul(chunk_bytes);
         if !is_chunk_size(chunk_bytes) || offset >= size {
-            return Err(invalid("the order names no chunk of its version"));
+            return Err(invalid("the order names neither a running pull nor a chunk of its version"));
         }
         let length = (size - offset).min(chunk_bytes);
         let links = &self.links;
