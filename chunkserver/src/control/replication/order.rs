@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use common::ids::NodeId;
 use common::tls::Role;
+use proto::bulk::frame::DATA_BYTES_MAX;
 use proto::bulk::receipt::Receipt;
 use proto::control::{CallSpec, Patience, RemoteGroup, Rpc};
 use proto::error::RpcError;
@@ -27,7 +28,17 @@ pub(super) fn nodes_can_pull(cluster: &Cluster) -> bool {
     cluster.group.level() >= cluster_levels::PULLS
 }
 
-/// Sends `order` to the chunk's primary, and calls `on_arrival` whenever that has received bytes from another cluster.
+/// The chunk's primary, unless the leader is idle and a writer waits for a small file. The leader's connections are
+/// then the likeliest to be open, and opening one takes three round trips between the sites. A retry has no location.
+fn choose_node(puller: &Puller, order: &wire::PullOrder) -> NodeId {
+    let cluster = &puller.links.cluster;
+    let is_quick = order.urgent && order.size <= DATA_BYTES_MAX as u64 && order.location.is_some();
+    let stays_on_leader = !nodes_can_pull(cluster) || (is_quick && puller.is_idle());
+    let primary = order.plan.as_ref().and_then(|plan| plan.primary.as_ref()).map(|it| NodeId::new(it.node_id));
+    primary.filter(|_| !stays_on_leader).unwrap_or(cluster.node_id())
+}
+
+/// Sends `order` to a node, and calls `on_arrival` whenever that node has received bytes from another cluster.
 /// Dropping the future cancels the pull.
 pub(super) async fn order_pull(
     puller: &Puller,
@@ -36,8 +47,7 @@ pub(super) async fn order_pull(
 ) -> Result<StoredChunk, ChunkFailure> {
     let links = &puller.links;
     let cluster = &links.cluster;
-    let primary = order.plan.as_ref().and_then(|plan| plan.primary.as_ref()).map(|it| NodeId::new(it.node_id));
-    let node = primary.filter(|_| nodes_can_pull(cluster)).unwrap_or(cluster.node_id());
+    let node = choose_node(puller, &order);
     let was_unreachable = cluster.context.is_unreachable(node);
     let mut request = wire::PullChunkRequest {
         leader_id: cluster.node_id().get(),

@@ -101,6 +101,10 @@ impl Puller {
         Ok(reply)
     }
 
+    pub(super) fn is_idle(&self) -> bool {
+        self.pulls.lock().is_empty()
+    }
+
     /// Cancels the pulls whose leader has lost interest or has died.
     pub(super) fn cancel_forgotten(&self) {
         let now = self.links.cluster.clock.now();
