@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use super::locations::Locations;
 use super::order::order_pull;
 use super::puller::Puller;
-use super::recovery::Recovery;
+use super::recovery::{FILE_BYTES_MIN, Recovery};
 use crate::cluster::api::kept_chunks::Sealer;
 use crate::cluster::store::{origin, upload};
 use crate::control::upload::blob::Blob;
@@ -78,7 +78,8 @@ pub(super) async fn copy(
         cancellation(order).await;
         return Ok(());
     }
-    let recovered = recovery.await.get(&id).cloned().unwrap_or_default();
+    let recovered =
+        if size < FILE_BYTES_MIN { Vec::new() } else { recovery.await.get(&id).cloned().unwrap_or_default() };
     let source = Source { links: Arc::clone(&links), arrivals: Arc::clone(&context.arrivals), order };
     let (peer, page) = Box::pin(source.first_page()).await?;
     common::fail::point("replication.located");

@@ -90,7 +90,8 @@ impl Replicator {
         links.update(&reply)?;
         let nodes = if order::nodes_can_pull(cluster) { leadership.nodes.candidates(&topology).len() } else { 1 };
         self.budget.resize(nodes, reply.bytes_per_second_max);
-        let resumed: Vec<u64> = reply.copies.iter().filter(|_| resumes).map(|copy| copy.upload_id).collect();
+        let resumed = reply.copies.iter().filter(|copy| resumes && copy.size >= recovery::FILE_BYTES_MIN);
+        let resumed: Vec<u64> = resumed.map(|copy| copy.upload_id).collect();
         let recovery = recovery::recover(Arc::clone(&self.puller), resumed).boxed().shared();
         let context = file::CopyContext {
             puller: Arc::clone(&self.puller),

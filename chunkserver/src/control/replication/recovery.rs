@@ -17,6 +17,8 @@ use super::puller::Puller;
 
 /// How long a node may be silent. The previous leader usually is, and all resumed copies wait for it.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
+/// A smaller file is fetched again sooner than the search ends.
+pub(super) const FILE_BYTES_MIN: u64 = 4 << 20;
 
 /// At most one receipt for each chunk of an upload.
 type Receipts = BTreeMap<UploadId, Vec<Receipt>>;
