@@ -45,7 +45,7 @@ impl OpenedUpload {
             true => tokio::select! {
                 biased;
                 outcome = work => outcome,
-                error = Box::pin(self.wait_for_failure()) => return Err(error),
+                error = Box::pin(self.wait_for_failure()) => Err(error),
             },
         };
         let Err(error) = outcome else { return outcome };
@@ -60,6 +60,10 @@ impl OpenedUpload {
         let begun = clock.now();
         clock.sleep(PROBE_PERIOD).await;
         let _turn = self.liveness.watcher.acquire().await;
+        // The previous watcher may have given up the cluster, and its caller is then aborting the upload.
+        if let Err(error) = self.check_cluster() {
+            return error;
+        }
         let mut next_question = begun;
         let mut asking_since = None;
         loop {

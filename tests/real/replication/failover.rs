@@ -1,10 +1,10 @@
 //! A cluster falls silent, and every interface keeps writing.
 
-use client::Client;
-use client::upload::{Source, UploadOptions};
+use client::upload::{ChunkBuffer, ChunkedOptions, Source, UploadOptions};
+use client::{Client, Settings};
 use common::path::RemotePath;
 use common::units::ByteCount;
-use dbfs_tests::{Installation, Shape, signal, write_generated};
+use dbfs_tests::{Firewall, Installation, Shape, eventually, signal, write_generated};
 use futures::future::join_all;
 use mount::Errno;
 
@@ -12,7 +12,7 @@ use crate::clients::connect;
 use crate::interfaces::s3::S3;
 use crate::mount::Mode;
 use crate::mount::driver::{Driver, REPLACE, block_on};
-use crate::settings::{SMALL_CHUNKS, SMALL_SEGMENTS};
+use crate::settings::{CHUNK, SMALL_CHUNKS, SMALL_SEGMENTS};
 
 /// Each writer begins this many uploads, so that the supernodes give some of them to the silent cluster.
 const FILES: u64 = 8;
@@ -45,6 +45,80 @@ async fn upload_stream(client: &Client, number: u64) {
     let source = Source::stream(std::io::Cursor::new(content));
     let receipt = client.upload(source, &path, UploadOptions::default()).await.unwrap();
     assert_eq!(receipt.digest.bytes(), digest.as_bytes());
+}
+
+/// A client that sends the chunks of a file one by one, two per second.
+async fn slow_client_behind(installation: &Installation, firewall: &Firewall) -> Client {
+    let ca = std::fs::read_to_string(installation.data().join("ca/ca.pem")).unwrap();
+    let mut settings = Settings::new(vec![installation.processes[0].control.clone()], ca);
+    settings.seams.network = firewall.network(settings.seams.network);
+    settings.limits.bytes_per_second_max = Some(ByteCount::new(2 * CHUNK));
+    settings.limits.upload_chunks_in_flight_max = 1;
+    let client = Client::connect(settings).await.unwrap();
+    client.login("admin", &installation.admin_password()).await.unwrap();
+    client
+}
+
+fn block_cluster(installation: &Installation, firewall: &Firewall, cluster: &str) {
+    let node = installation.find(&format!("{cluster}-1"));
+    firewall.block(&node.control);
+    firewall.block(&node.data);
+}
+
+/// Loses the cluster of a file after its first chunk.
+async fn file_starts_again(installation: &Installation) {
+    let firewall = Firewall::default();
+    let client = slow_client_behind(installation, &firewall).await;
+    let path: RemotePath = "/admin/file".parse().unwrap();
+    let source = || Source::generated(ByteCount::new(10 * CHUNK), 1);
+    let options = UploadOptions::default();
+    let checkpoint = options.checkpoint.clone();
+    let cut = async {
+        let begun = async || checkpoint.current().filter(|state| !state.receipts.is_empty());
+        let state = eventually("a stored chunk", begun).await;
+        block_cluster(installation, &firewall, &state.cluster);
+        state
+    };
+    let (uploaded, state) = tokio::join!(client.upload(source(), &path, options), cut);
+    let receipt = uploaded.unwrap();
+    assert_ne!(receipt.cluster.as_ref(), Some(&state.cluster));
+    assert_eq!(client.connection().failovers(), 1);
+
+    // A process that saved its state before the failover finds the published version (P4).
+    let resumed = client.uploads().resume(&state, source(), UploadOptions::default()).await.unwrap().receipt;
+    assert_eq!((resumed.version, resumed.already_published), (receipt.version, true));
+}
+
+/// Loses the cluster of a request body whose first chunk is no longer in memory.
+async fn every_chunk_of_a_body_fails_retryably(installation: &Installation) {
+    let firewall = Firewall::default();
+    let client = slow_client_behind(installation, &firewall).await;
+    let path: RemotePath = "/admin/body".parse().unwrap();
+    let upload = client.uploads().open_chunked(&path, ChunkedOptions::new(None, CHUNK)).await.unwrap();
+    let mut writer = upload.writer(None);
+    let mut chunks = Vec::new();
+    for _ in 0..5 {
+        let mut chunk = writer.next_chunk().await.unwrap();
+        chunk.extend(&vec![7; CHUNK as usize]);
+        chunks.push(chunk);
+    }
+    chunks.remove(0).store().await.unwrap();
+    block_cluster(installation, &firewall, "alpha");
+    block_cluster(installation, &firewall, "beta");
+    for outcome in join_all(chunks.into_iter().map(ChunkBuffer::store)).await {
+        assert_eq!(outcome.err().unwrap().code(), "E_CLUSTER_UNREACHABLE");
+    }
+}
+
+#[test]
+fn uploads_in_progress_leave_a_cluster_that_only_their_client_cannot_reach() {
+    let shape = Shape { supernodes: 1, clusters: 2, nodes: 1 };
+    let installation = Installation::start_with(shape, &[SMALL_CHUNKS, SMALL_SEGMENTS].concat());
+    installation.wait_for_status("both clusters", |it| (0..2).all(|at| it["clusters"][at]["accepts_files"] == true));
+    block_on(futures::future::join(
+        Box::pin(file_starts_again(&installation)),
+        Box::pin(every_chunk_of_a_body_fails_retryably(&installation)),
+    ));
 }
 
 #[test]
