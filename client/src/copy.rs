@@ -315,8 +315,8 @@ impl<'a> Files<'a> {
     ) -> Result<UploadReceipt, Error> {
         let (verified, verdict) = tokio::sync::oneshot::channel::<Bytes>();
         let end = StreamReader::new(verdict.map_err(io::Error::other).into_stream());
-        let upload =
-            self.0.run_upload(Source::stream(pipe.chain(end)), to, options, scope, None).map_ok(|it| it.receipt);
+        let source = Source::restartable_stream(pipe.chain(end));
+        let upload = self.0.run_upload(source, to, options, scope, None).map_ok(|it| it.receipt);
         match futures::future::select(upload, download).await {
             Either::Left((uploaded, _)) => uploaded,
             Either::Right((Ok(()), upload)) => {

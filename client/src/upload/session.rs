@@ -56,7 +56,7 @@ pub(super) struct OpenedUpload {
     pub(super) buffers: BufferPool,
     /// Set from the reply to the seal. See [`super::UploadDetails::is_at_target`].
     pub(super) is_at_target: AtomicBool,
-    pub(super) liveness: Liveness,
+    pub(super) liveness: Arc<Liveness>,
     pub(super) ticket: TicketCache,
     /// Whether there were other clusters when the upload was opened. `None` if the supernode runs release 0.4.0.
     has_other_clusters: Option<bool>,
@@ -190,7 +190,7 @@ async fn open_session(
         cluster_policy: wire.cluster_policy.map(ClusterPolicy::from).unwrap_or_default(),
         buffers: BufferPool::default(),
         is_at_target: AtomicBool::new(false),
-        liveness: Liveness::new(),
+        liveness: Arc::new(Liveness::new()),
         has_other_clusters: wire.failover.as_ref().map(|advice| advice.has_other_clusters),
         router: Arc::clone(router),
         key,

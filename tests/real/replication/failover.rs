@@ -17,7 +17,7 @@ use crate::settings::{CHUNK, SMALL_CHUNKS, SMALL_SEGMENTS};
 /// Each writer begins this many uploads, so that the supernodes give some of them to the silent cluster.
 const FILES: u64 = 8;
 const LENGTH: usize = 1_200_000;
-/// The gateway streams a body of this length.
+/// The gateway streams a body of this length, and a stream of this length has more chunks than fit in memory.
 const STREAMED_LENGTH: usize = 9 << 20;
 
 fn s3_client(installation: &Installation, bucket: &str) -> S3 {
@@ -40,7 +40,7 @@ async fn upload_twice(client: &Client, number: u64) {
 
 async fn upload_stream(client: &Client, number: u64) {
     let path: RemotePath = format!("/admin/stream-{number}").parse().unwrap();
-    let content = vec![number as u8; LENGTH];
+    let content = vec![number as u8; STREAMED_LENGTH];
     let digest = blake3::hash(&content);
     let source = Source::stream(std::io::Cursor::new(content));
     let receipt = client.upload(source, &path, UploadOptions::default()).await.unwrap();

@@ -13,7 +13,7 @@ use super::frame_reader::FrameReader;
 use super::queue::{self, ChunkQueue};
 use super::repeatable::{OpenedFile, SeekableSource};
 use super::stamp::SourceStamp;
-use super::stream;
+use super::stream::{self, SharedStream};
 use crate::error::Error;
 use crate::pinned::PinnedPath;
 use crate::task::run_blocking;
@@ -29,6 +29,8 @@ pub struct Source(Origin);
 enum Origin {
     File(PinnedPath),
     Stream(Pin<Box<dyn AsyncRead + Send>>),
+    /// A stream that the caller can produce again.
+    RestartableStream(Pin<Box<dyn AsyncRead + Send>>),
     Repeatable(SeekableSource),
 }
 
@@ -52,6 +54,11 @@ impl Source {
         Self(Origin::Stream(Box::pin(input)))
     }
 
+    /// Like [`Source::stream`], for a caller that starts again after [`Error::is_cluster_unreachable`].
+    pub(crate) fn restartable_stream(input: impl AsyncRead + Send + 'static) -> Self {
+        Self(Origin::RestartableStream(Box::pin(input)))
+    }
+
     /// Bytes in memory.
     pub fn bytes(bytes: impl Into<Bytes>) -> Self {
         Self(Origin::Repeatable(SeekableSource::Bytes(bytes.into())))
@@ -68,7 +75,7 @@ impl Source {
                 OpenedFile::Seekable(file) => OpenedSource::Repeatable(file),
                 OpenedFile::InOrder(file) => OpenedSource::Stream(Box::pin(tokio::fs::File::from_std(file))),
             },
-            Origin::Stream(input) => OpenedSource::Stream(input),
+            Origin::Stream(input) | Origin::RestartableStream(input) => OpenedSource::Stream(input),
             Origin::Repeatable(source) => OpenedSource::Repeatable(source),
         })
     }
@@ -83,7 +90,7 @@ impl std::fmt::Debug for Source {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match &self.0 {
             Origin::File(path) => write!(f, "Source({})", path.path().display()),
-            Origin::Stream(_) => f.write_str("Source(stream)"),
+            Origin::Stream(_) | Origin::RestartableStream(_) => f.write_str("Source(stream)"),
             Origin::Repeatable(source) => write!(f, "Source({} bytes)", source.size()),
         }
     }
@@ -93,15 +100,17 @@ impl std::fmt::Debug for Source {
 #[derive(Clone)]
 pub(crate) enum Input {
     Repeatable(Arc<SeekableSource>),
-    /// The task that splits the stream into chunks holds the lock.
-    Stream(Arc<Mutex<FrameReader>>),
+    Stream(SharedStream),
 }
 
 impl Input {
     pub(crate) async fn open(source: Source) -> Result<Self, Error> {
+        let is_restartable = matches!(source.0, Origin::RestartableStream(_));
         Ok(match source.open().await? {
             OpenedSource::Repeatable(source) => Input::Repeatable(Arc::new(source)),
-            OpenedSource::Stream(input) => Input::Stream(Arc::new(Mutex::new(FrameReader::new(input)))),
+            OpenedSource::Stream(input) => {
+                Input::Stream(SharedStream { reader: Arc::new(Mutex::new(FrameReader::new(input))), is_restartable })
+            }
         })
     }
 
@@ -109,7 +118,7 @@ impl Input {
     pub(crate) async fn rewind(&self) -> bool {
         match self {
             Input::Repeatable(_) => true,
-            Input::Stream(input) => input.lock().await.rewind(),
+            Input::Stream(input) => input.reader.lock().await.rewind(),
         }
     }
 

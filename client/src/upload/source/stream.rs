@@ -17,19 +17,43 @@ use super::queue::{ChunkJob, ChunkQueue};
 use crate::buffer::BufferPool;
 use crate::error::Error;
 use crate::task::run_blocking;
+use crate::upload::liveness::Liveness;
 use crate::upload::session::OpenedUpload;
 
+#[derive(Clone)]
+pub(crate) struct SharedStream {
+    /// The task that splits the stream into chunks holds the lock.
+    pub(super) reader: Arc<Mutex<FrameReader>>,
+    /// Whether the caller can produce the stream again.
+    pub(super) is_restartable: bool,
+}
+
 /// The chunks of `input`.
-pub(crate) fn split(input: Arc<Mutex<FrameReader>>, session: &OpenedUpload, chunks_held_max: usize) -> ChunkQueue {
+pub(crate) fn split(input: SharedStream, session: &OpenedUpload, chunks_held_max: usize) -> ChunkQueue {
     let (chunk_bytes, buffers) = (session.chunk_bytes, session.buffers.clone());
     let may_fail_over = session.may_fail_over();
+    let liveness = Arc::clone(&session.liveness);
+    let SharedStream { reader, is_restartable } = input;
     ChunkQueue::from_producer(move |announce| async move {
-        let mut input = input.lock_owned().await;
+        let mut input = reader.lock_owned().await;
         if !may_fail_over {
             input.forget_frames();
         }
-        produce_chunks(&mut input, chunk_bytes, chunks_held_max.max(1), buffers, announce).await;
+        let make_room = move |input: &mut FrameReader| release_beginning(input, &liveness, is_restartable);
+        produce_chunks(&mut input, chunk_bytes, chunks_held_max.max(1), buffers, make_room, announce).await;
     })
+}
+
+/// Releases the frames that a rewind needs. Unless the caller can start again, the upload then keeps its cluster,
+/// because leaving it would only turn a short outage into a failure.
+fn release_beginning(input: &mut FrameReader, liveness: &Liveness, is_restartable: bool) {
+    if !is_restartable {
+        liveness.hold();
+    }
+    // A chunk that fails frees its permit too, just before the upload drops the queue and rewinds.
+    if !liveness.is_given_up() {
+        input.forget_frames();
+    }
 }
 
 /// Reads `input` to its end and sends its chunks to `announce`. An error in the middle of a chunk is stored in that
@@ -39,6 +63,7 @@ async fn produce_chunks(
     chunk_bytes: u64,
     chunks_held_max: usize,
     buffers: BufferPool,
+    make_room: impl Fn(&mut FrameReader),
     announce: mpsc::Sender<Result<ChunkJob, Error>>,
 ) {
     let permits = Arc::new(Semaphore::new(chunks_held_max));
@@ -61,7 +86,7 @@ async fn produce_chunks(
             }
         };
         if index as usize >= chunks_held_max {
-            input.forget_frames();
+            make_room(input);
         }
         let (sender, state) = watch::channel(BufferedFrames::default());
         let failure = ErrorSlot::default();
@@ -122,4 +147,29 @@ async fn read_rest(
     let end = ChunkEnd::of(offset, length, &hasher);
     held.send_modify(|held| held.end = Some(end));
     Ok(length == chunk_bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stream_keeps_its_beginning_for_a_cluster_that_is_already_given_up() {
+        let mut input = FrameReader::new(tokio::io::empty());
+        let liveness = Liveness::new();
+        assert!(liveness.give_up(false));
+        release_beginning(&mut input, &liveness, false);
+        assert!(input.rewind());
+    }
+
+    #[test]
+    fn stream_without_its_beginning_leaves_its_cluster_only_if_the_caller_starts_again() {
+        for is_restartable in [false, true] {
+            let mut input = FrameReader::new(tokio::io::empty());
+            let liveness = Liveness::new();
+            release_beginning(&mut input, &liveness, is_restartable);
+            assert!(!input.rewind());
+            assert_eq!(liveness.give_up(false), is_restartable);
+        }
+    }
 }
