@@ -192,13 +192,20 @@ impl ChunkSender {
 
     /// Sends one chunk, with retries, until it is stored or the upload gives up its cluster.
     pub(super) async fn send(&self, job: &ChunkJob) -> Result<AckedChunk, Error> {
-        let stored = self.session.watch(Box::pin(self.send_to_nodes(job))).await?;
+        let stored = loop {
+            if let Some(stored) = self.session.watch(Box::pin(self.send_to_nodes(job))).await? {
+                break stored;
+            }
+            // The wait for the source says nothing about the cluster, so it is not watched.
+            job.source.compute_digests().await?;
+        };
         self.session.liveness.record_progress(self.session.router.settings.seams.clock.now());
         self.session.router.cluster_failures.record_recovery(self.session.cluster_id);
         Ok(stored)
     }
 
-    async fn send_to_nodes(&self, job: &ChunkJob) -> Result<AckedChunk, Error> {
+    /// Returns `None` if the source has stalled.
+    async fn send_to_nodes(&self, job: &ChunkJob) -> Result<Option<AckedChunk>, Error> {
         let settings = &self.session.router.settings;
         let mut backoff = CHUNK_RETRY.start();
         let mut busy_backoff = BusyBackoff::new();
@@ -213,13 +220,10 @@ impl ChunkSender {
             let error = match put(&self.session, &plan, &job.source, &self.progress).await {
                 Ok((receipt, end)) => {
                     self.session.cluster.health.record_chunk_stored(settings.seams.clock.now().since(begun));
-                    return Ok(AckedChunk { receipt, end, is_sent: true });
+                    return Ok(Some(AckedChunk { receipt, end, is_sent: true }));
                 }
                 Err(PutError::Source(error)) => return Err(error),
-                Err(PutError::SourceStalled) => {
-                    job.source.compute_digests().await?;
-                    continue;
-                }
+                Err(PutError::SourceStalled) => return Ok(None),
                 Err(PutError::Data(DataError::Failed(failure))) if failure.code == ErrorCode::OverReservation => {
                     // The chunk exceeds the remaining quota, so no other node would accept it either.
                     let source = RpcError::new(Kind::Full, ErrorCode::OverReservation, failure.message);
