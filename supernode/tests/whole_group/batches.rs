@@ -10,7 +10,9 @@ use crate::support::small;
 async fn upload_without_a_cluster_fails_alone_if_the_client_repeats_it() {
     let (_installation, supernode, root, mut alpha) = small().await;
     let placed = root.opening("/root/placed").await;
-    let upload_id = root.open_upload(placed.clone()).await.unwrap().upload_id;
+    let session = root.open_upload(placed.clone()).await.unwrap();
+    assert_eq!(session.failover, Some(names::FailoverAdvice::default()), "one cluster needs no watch");
+    let upload_id = session.upload_id;
     alpha.status.accepts_files = false;
     alpha.status.refuses_because = "one of three nodes is left".to_owned();
     alpha.beat().await;

@@ -7,6 +7,7 @@ use proto::names::v1 as wire;
 use proto::no_space;
 
 use crate::context::Context;
+use crate::model::clusters::cluster;
 
 /// Adds the advice to `session`. `avoided` has the clusters that the client cannot reach. `choice` finds the cluster
 /// that a new upload would get, and runs only if that matters.
@@ -19,12 +20,7 @@ pub(super) async fn add_advice(
 ) -> Result<wire::UploadSession, RpcError> {
     let id = session.cluster.as_ref().and_then(|cluster| ClusterId::try_from(cluster.cluster_id.as_ref()).ok());
     let Some(id) = id else { return Ok(session) };
-    // The overview lists the clusters that are not retired, and saves most uploads a query. It lags slightly.
-    let (is_listed, has_other_clusters) = match context.copies.overview.lock().as_ref() {
-        Some(it) => (it.clusters.iter().any(|one| one.id == id), it.clusters.iter().any(|one| one.id != id)),
-        None => (false, true),
-    };
-    let is_retired = !is_listed && context.cluster(id).await?.retired;
+    let Registration { is_retired, has_other_clusters } = Registration::read(context, id).await?;
     // An upload that only waits for its copies needs no nodes for new chunks.
     let needs_nodes = !session.status.as_ref().is_some_and(|status| status.replicating);
     let is_down = is_retired
@@ -36,6 +32,30 @@ pub(super) async fn add_advice(
         chosen.filter(|it| *it != id).map(|it| Bytes::copy_from_slice(it.bytes())).unwrap_or_default();
     let failover = Some(wire::FailoverAdvice { has_other_clusters, is_retired, is_down, other_cluster_id });
     Ok(wire::UploadSession { failover, ..session })
+}
+
+/// The facts about an upload's cluster that come from the tables.
+struct Registration {
+    is_retired: bool,
+    has_other_clusters: bool,
+}
+
+impl Registration {
+    async fn read(context: &Context, id: ClusterId) -> Result<Self, RpcError> {
+        // The overview lists the clusters that are not retired, and saves most uploads a query. It lags slightly.
+        let listed =
+            context.copies.overview.lock().as_ref().and_then(|overview| {
+                overview.clusters.iter().any(|one| one.id == id).then_some(overview.clusters.len())
+            });
+        if let Some(count) = listed {
+            return Ok(Self { is_retired: false, has_other_clusters: count > 1 });
+        }
+        let clusters = context.read_local(|tables| Ok(cluster::all(tables)?)).await?;
+        Ok(Self {
+            is_retired: clusters.iter().any(|one| one.id == id && one.retired),
+            has_other_clusters: clusters.iter().any(|one| one.id != id && !one.retired),
+        })
+    }
 }
 
 /// Whether the cluster has refused files for longer than after an election, and not for lack of space.
