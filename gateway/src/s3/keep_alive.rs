@@ -14,7 +14,7 @@ use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 
 use super::call::Call;
-use super::early_headers::EarlyHeaders;
+use super::early_headers::{EarlyHeaders, Readiness};
 use super::error::{Code, Result};
 use super::operations::Operation;
 use super::report::{count, error_response};
@@ -23,6 +23,8 @@ use super::xml::write::DECLARATION;
 const PERIOD: Duration = Duration::from_secs(1);
 /// How many periods the status is held back while the headers of the result are unknown.
 const SILENT_PERIODS_MAX: u32 = 5;
+/// The same while a failover could change the version id. The AWS SDKs wait at least 30 s for a status.
+const PROVISIONAL_PERIODS_MAX: u32 = 20;
 
 /// Marks a response whose operation is still running. The metrics count it when it ends.
 #[derive(Clone)]
@@ -58,11 +60,14 @@ async fn respond(
     mut work: BoxFuture<'static, Result<Response>>,
     finish: impl FnOnce(Result<Response>) -> Response + Send + 'static,
 ) -> Result<Response> {
-    for _ in 0..SILENT_PERIODS_MAX {
-        match clock.timeout(PERIOD, &mut work).await {
-            Some(outcome) => return outcome,
-            None if early.are_complete() => break,
-            None => {}
+    for periods in 1..=PROVISIONAL_PERIODS_MAX {
+        if let Some(outcome) = clock.timeout(PERIOD, &mut work).await {
+            return outcome;
+        }
+        match early.readiness() {
+            Readiness::Complete => break,
+            Readiness::Incomplete if periods >= SILENT_PERIODS_MAX => break,
+            Readiness::Incomplete | Readiness::Provisional => {}
         }
     }
     let rest = stream::unfold(Some((clock, work, finish)), |state| async move {
@@ -137,12 +142,25 @@ mod tests {
     fn status_waits_for_the_version_id_and_a_disconnect_cancels_the_operation() {
         let (time, early) = (ManualTime::default(), EarlyHeaders::default());
         early.announce(HeaderMap::new(), true);
-        assert!(!early.are_complete());
-        early.set_version(VersionId::new(7));
+        assert_eq!(early.readiness(), Readiness::Incomplete);
+        assert!(early.set_version(VersionId::new(7), false));
         let (periods, response, sender) = begin(&time, &early);
         assert_eq!((periods, response.headers()["x-amz-version-id"].as_bytes()), (1, &b"7"[..]));
         assert!(!sender.is_closed());
         drop(response);
         assert!(sender.is_closed());
+    }
+
+    #[test]
+    fn version_id_may_change_until_it_is_sent() {
+        let early = EarlyHeaders::default();
+        early.announce(HeaderMap::new(), true);
+        assert!(early.set_version(VersionId::new(7), true));
+        assert!(early.withdraw_version());
+        early.announce(HeaderMap::new(), true);
+        assert!(early.set_version(VersionId::new(8), true));
+        let (periods, response, _sender) = begin(&ManualTime::default(), &early);
+        assert_eq!((periods, response.headers()["x-amz-version-id"].as_bytes()), (20, &b"8"[..]));
+        assert!(!early.withdraw_version());
     }
 }

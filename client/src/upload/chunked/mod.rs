@@ -126,6 +126,11 @@ impl ChunkedUpload {
         self.target.pin();
     }
 
+    /// Whether the installation has other clusters, so that the upload may give up its own.
+    pub fn has_other_clusters(&self) -> bool {
+        self.target.session().may_fail_over()
+    }
+
     /// The path of the new file.
     pub fn path(&self) -> &RemotePath {
         &self.path

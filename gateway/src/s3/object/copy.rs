@@ -50,7 +50,7 @@ impl CopySource {
             let error = match copy(source).await {
                 Err(error) if matches!(error.code, Code::NoSuchKey | Code::NoSuchVersion) => error,
                 Err(error) if error.is_cluster_unreachable => {
-                    if failovers == FAILOVERS_MAX || call.early_headers.names_version() {
+                    if failovers == FAILOVERS_MAX || !call.early_headers.withdraw_version() {
                         return Err(error);
                     }
                     failovers += 1;

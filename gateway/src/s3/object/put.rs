@@ -205,8 +205,8 @@ pub(in crate::s3) async fn store(
     options.purpose = Some(purpose);
     let mut upload = caller.uploads().open_chunked(&path, options).await.map_err(upload_error)?;
     let guard = AbortGuard::new(caller, &upload);
-    call.early_headers.set_version(upload.id().version());
-    if call.early_headers.names_version() {
+    if call.early_headers.set_version(upload.id().version(), upload.has_other_clusters()) {
+        // The id must not change behind the headers. The copy starts again as a whole instead.
         upload.pin();
     }
     let ((), digests) = verdict.finish(upload::append(caller, &mut upload, body).await)?;
