@@ -125,6 +125,12 @@ impl Failure {
         }
     }
 
+    /// Whether the other items of a transfer would fail too: a local disk is unwritable, or a synchronous bucket lacks
+    /// a cluster. Each item would wait some seconds for that refusal.
+    pub(crate) fn stops_transfer(&self) -> bool {
+        self.is_disk_unwritable || (self.code == ErrorCode::NotEnoughClusters && self.exit == Exit::Unavailable)
+    }
+
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = hint.into();

@@ -120,7 +120,7 @@ impl BatchResult {
         let is_more = self.count() > 0;
         self.failed.add(name);
         self.add_remedy(&failure);
-        if failure.is_disk_unwritable && self.stop.is_none() {
+        if failure.stops_transfer() && self.stop.is_none() {
             self.stop = Some(failure.clone());
         }
         if is_more {
@@ -237,7 +237,7 @@ impl BatchResult {
             return Err(cause);
         } else if self.console.is_json() {
             // Only the JSON error includes a failure's message, because in text mode all failures were just listed.
-            let which = if cause.is_disk_unwritable { "the cause" } else { "the first" };
+            let which = if cause.stops_transfer() { "the cause" } else { "the first" };
             format!("{counts}; {which}: {}", cause.message)
         } else {
             counts

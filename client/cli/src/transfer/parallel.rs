@@ -121,7 +121,7 @@ struct TotalProgress {
     expected: Arc<TransferTotals>,
     files_done: AtomicU64,
     bytes_done: AtomicU64,
-    /// Whether the local disk is unwritable. The remaining jobs are then only counted.
+    /// See [`Failure::stops_transfer`]. The remaining jobs are then only counted.
     is_stopped: AtomicBool,
     /// The running transfers, by job.
     active: Mutex<BTreeMap<usize, (String, Progress)>>,
@@ -296,7 +296,7 @@ where
     total.files_done.fetch_add(1, Ordering::Relaxed);
     let counted = size.unwrap_or_else(|| progress.now().bytes_done);
     total.bytes_done.fetch_add(counted, Ordering::Relaxed);
-    if result.as_ref().is_err_and(|failure| failure.is_disk_unwritable) {
+    if result.as_ref().is_err_and(Failure::stops_transfer) {
         total.is_stopped.store(true, Ordering::Relaxed);
     }
     Some(result)
@@ -308,6 +308,7 @@ mod tests {
     use crate::options::{Environment, Options};
     use crate::output::console::Console;
     use common::shutdown::Shutdown;
+    use proto::error::ErrorCode;
     use std::io::ErrorKind;
     use std::sync::atomic::AtomicUsize;
 
@@ -363,6 +364,22 @@ mod tests {
         }
         let failure = run_hundred(0, ErrorKind::StorageFull, 100).await.1.finish(None).unwrap_err();
         assert!(failure.exit == Exit::Full && failure.message.starts_with("100 of 100"), "{failure}");
+    }
+
+    #[tokio::test]
+    async fn synchronous_bucket_without_a_cluster_stops_the_batch() {
+        let jobs =
+            futures::stream::iter(0..100).map(|at: usize| Ok(Job { name: at.to_string(), size: None, work: at }));
+        let tried = AtomicUsize::new(0);
+        let transfer = |_: usize, _| {
+            tried.fetch_add(1, Ordering::SeqCst);
+            std::future::ready(Err(Failure::new(Exit::Unavailable, ErrorCode::NotEnoughClusters, "one is missing")))
+        };
+        let print = |at: usize| Ok(at.to_string());
+        let context = silent_context();
+        let parts = run(&context, ("moving", "moved"), (Arc::default(), jobs), 1, transfer, print).await.unwrap();
+        let failure = parts.finish(None).unwrap_err();
+        assert_eq!((tried.load(Ordering::SeqCst), failure.exit), (1, Exit::Unavailable));
     }
 
     #[tokio::test]
