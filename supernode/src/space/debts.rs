@@ -4,10 +4,9 @@
 //! is only a guess. For a bucket with a place, only the clusters of that place count, and nothing is purged while its
 //! trash may still be in others.
 
-use common::ids::{BucketId, ClusterId, VersionId};
+use common::ids::ClusterId;
 use common::time::{ClusterTime, Instant};
 use parking_lot::Mutex;
-use raft_server::row;
 use rusqlite::Connection;
 
 use super::claims::{self, Claim, Reported};
@@ -21,12 +20,8 @@ use crate::core::room::{self, Room};
 use crate::model::buckets::bucket::Bucket;
 use crate::model::buckets::usage;
 use crate::model::clusters::allowed::AllowedClusters;
-use crate::model::clusters::cluster::{self, ClusterNumber};
-use crate::model::clusters::{location, scan};
+use crate::model::clusters::{arrival, cluster};
 use crate::model::trash::purger::{Purger, Scope};
-
-/// A longer backlog of copies is not examined, and may have versions of any bucket.
-const BACKLOG_ROWS_MAX: u32 = 1000;
 
 /// The leader's state at one moment.
 pub(crate) struct Debts<'a> {
@@ -63,7 +58,7 @@ impl<'a> Debts<'a> {
                     .measure(&allowed, &clusters, self.policy, |all| Room::of(all, redundancy, self.policy));
                 let writers = claims::writers(&bucket, &scope);
                 let debt = self.pressure.lock().record_write(writers.clone(), report.stored_bytes, room, self.now);
-                if debt > 0 && !self.is_within_place(bucket.id, &allowed)? {
+                if debt > 0 && !arrival::is_complete(self.tables, bucket.id, &allowed)? {
                     self.pressure.lock().cancel_debt(&writers, debt);
                 } else if let Some(ended) = ended {
                     // Reports are late, and a write must not purge what was deleted after it.
@@ -100,7 +95,7 @@ impl<'a> Debts<'a> {
         let Some((room, shortfall_bytes)) = known.or_else(|| measure(&[])) else { return Ok(None) };
         let purger = Purger { tables, now: self.cluster_time, bucket: bucket.id, scope };
         let usage = purger.narrow(usage::of_bucket(tables, bucket)?, shortfall_bytes.unwrap_or(0))?;
-        let may_purge = known.is_some() && self.is_within_place(bucket.id, &allowed)?;
+        let may_purge = known.is_some() && arrival::is_complete(tables, bucket.id, &allowed)?;
         let purgeable_bytes = if may_purge { usage.purgeable } else { 0 };
         let write = Refused { size_bytes, shortfall_bytes, purgeable_bytes };
         let verdict = self.pressure.lock().record_refusal(claims::writers(bucket, scope), write, room, self.now);
@@ -113,24 +108,5 @@ impl<'a> Debts<'a> {
     fn clusters(&self, allowed: &AllowedClusters) -> rusqlite::Result<Vec<ClusterId>> {
         let active = cluster::all(self.tables)?.into_iter().filter(|cluster| !cluster.retired);
         Ok(active.map(|cluster| cluster.id).filter(|id| allowed.contains(*id)).collect())
-    }
-
-    /// Whether no version of `bucket` has yet to move into its place. The purge of such a version frees no room there.
-    fn is_within_place(&self, bucket: BucketId, allowed: &AllowedClusters) -> rusqlite::Result<bool> {
-        if allowed.place.is_anywhere() {
-            return Ok(true);
-        }
-        let query = "SELECT version_id, bucket_id, cluster FROM backlog CROSS JOIN versions USING (version_id)
-                     WHERE version_id > 0 ORDER BY version_id LIMIT ?1";
-        let waiting: Vec<(VersionId, BucketId, ClusterNumber)> = row::all(self.tables, query, [BACKLOG_ROWS_MAX + 1])?;
-        if scan::is_running(self.tables)? || waiting.len() > BACKLOG_ROWS_MAX as usize {
-            return Ok(false);
-        }
-        for (version, _, first) in waiting.into_iter().filter(|(_, owner, _)| *owner == bucket) {
-            if !location::of(self.tables, version, first)?.iter().any(|it| allowed.contains_number(it.cluster)) {
-                return Ok(false);
-            }
-        }
-        Ok(true)
     }
 }

@@ -1,5 +1,6 @@
 //! The setting `place`, and its effect on read caches and on the moves of inline files.
 
+use common::time::ClusterTime;
 use proto::buckets::v1::{BucketConfig, Place};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
@@ -9,13 +10,25 @@ use proto::names_log::v1::reply::Body as Reply;
 use crate::core::refusal::Refusal;
 use crate::machine::fixture::{TestGroup, ok, only};
 use crate::model::buckets::config;
+use crate::model::clusters::allowed::AllowedClusters;
 use crate::model::clusters::cluster::{self, Cluster};
-use crate::model::clusters::{cache_rule, scan};
+use crate::model::clusters::reconcile::Reconciler;
+use crate::model::clusters::{arrival, cache_rule, scan};
 use crate::model::levels;
 
 /// `names` are separated by commas.
 pub(crate) fn place(names: &str) -> BucketConfig {
     only!(place: Place { names: names.split_terminator(',').map(str::to_owned).collect() })
+}
+
+pub(crate) fn finish_scan(group: &TestGroup) {
+    let reconciler = Reconciler::new(&group.tables, ClusterTime::from_millis(group.now)).unwrap();
+    scan::advance(&group.tables, &reconciler, 1000).unwrap();
+}
+
+fn has_arrived(group: &TestGroup, name: &str) -> bool {
+    let id = group.bucket(name).id;
+    arrival::is_complete(&group.tables, id, &AllowedClusters::of(&group.tables, id).unwrap()).unwrap()
 }
 
 fn cluster_named(group: &TestGroup, name: &str) -> Cluster {
@@ -120,4 +133,23 @@ fn inline_file_moves_only_into_its_place_and_blocks_no_other() {
     let Ok(Reply::Moves(begun)) = group.run(Command::BeginMoves(command)) else { panic!("refused") };
     assert_eq!(versions(begun.moves), [placed.get()]);
     group.check_accounts();
+}
+
+#[test]
+fn arrival_in_a_place_awaits_no_scan_or_move_of_another_bucket() {
+    let mut group = group();
+    group.put("ada", "/ada/file");
+    group.put("bob", "/bob/file");
+    group.set_bucket(place("alpha"));
+    assert!(!has_arrived(&group, "ada"));
+    finish_scan(&group);
+    assert!(has_arrived(&group, "ada"));
+
+    configure(&mut group, "bob", place("lyon"), false).unwrap();
+    assert!(has_arrived(&group, "ada"));
+    finish_scan(&group);
+    assert!(has_arrived(&group, "ada") && !has_arrived(&group, "bob"));
+    configure(&mut group, "bob", place(""), false).unwrap();
+    finish_scan(&group);
+    assert_eq!(group.count("misplaced_versions"), 0);
 }

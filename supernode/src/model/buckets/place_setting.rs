@@ -58,6 +58,7 @@ pub(super) fn insert(tables: &Connection, bucket: BucketId, new: &Place) -> rusq
 pub(super) fn replace(tables: &Connection, bucket: BucketId, new: &Place) -> rusqlite::Result<()> {
     cache_rule::record_change(tables, &place::of(tables, bucket)?, new)?;
     place::set(tables, bucket, new)?;
+    place::mark_unscanned(tables, bucket)?;
     scan::restart(tables)
 }
 

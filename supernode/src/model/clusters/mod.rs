@@ -1,6 +1,7 @@
 //! The registry of clusters, the locations of versions in them, and the copies that are still missing.
 
 pub(crate) mod allowed;
+pub(crate) mod arrival;
 pub(crate) mod backlog;
 pub(crate) mod cache_rule;
 pub(crate) mod cluster;

@@ -6,6 +6,7 @@ use raft_server::counter::Counter;
 use raft_server::row::{self, NUMBER_MAX, sql};
 use rusqlite::Connection;
 
+use crate::model::clusters::place;
 use crate::model::clusters::reconcile::Reconciler;
 use crate::model::counter::{BACKLOG_SCAN, VERSION_SCAN};
 use crate::model::upgrade::old_levels;
@@ -40,6 +41,9 @@ pub(crate) fn advance(tables: &Connection, reconciler: &Reconciler<'_>, limit: u
         let page: Vec<VersionId> = row::all(tables, query, (sql(position.get(tables)?), limit))?;
         page.iter().try_for_each(|id| reconciler.reconcile(*id).map(drop))?;
         position.set(tables, page.last().filter(|_| page.len() == limit as usize).map_or(0, |last| last.get()))?;
+    }
+    if VERSION_SCAN.get(tables)? == 0 {
+        place::mark_all_scanned(tables)?;
     }
     Ok(())
 }

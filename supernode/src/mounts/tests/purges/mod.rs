@@ -9,7 +9,7 @@ use proto::rights::Rights;
 use self::disks::{Disks, MIB};
 use super::*;
 use crate::access::tests::shares::link;
-use crate::buckets::tests::places::place;
+use crate::buckets::tests::places::{finish_scan, place};
 use crate::context::memory::upload_reports::UploadReport;
 use crate::model::buckets::bucket;
 use crate::model::levels;
@@ -181,7 +181,7 @@ fn shortage_in_a_place_purges_only_once_the_bucket_has_moved_there() {
     disks.report(&mut group, 0, |debts| debts.record_uploads(reported()).unwrap());
     assert_eq!(group.trashed_paths(), ["/ada/deleted"]);
 
-    crate::model::counter::VERSION_SCAN.set(&group.tables, 0).unwrap();
+    finish_scan(&group);
     disks.report(&mut group, 0, |debts| debts.record_uploads(reported()).unwrap());
     assert!(group.trashed_paths().is_empty());
 }
