@@ -14,6 +14,7 @@ mod place;
 pub(crate) mod tests;
 
 use std::collections::BTreeMap;
+use std::slice;
 use std::time::Duration;
 
 use common::ids::{UserId, VersionId};
@@ -104,7 +105,7 @@ impl<'a> Adopter<'a> {
         let is_whole = found.is_readable() && !found.origin.maybe_partial;
         let Place { bucket, slot } = match self.original(origin)?.filter(|_| is_whole) {
             Some(place) => place,
-            None => self.lost_and_found(found.id, origin, is_whole)?,
+            None => self.lost_and_found(found.id, origin, slice::from_ref(found), is_whole)?,
         };
         let editor = self.admit(bucket, origin, Leases::Exempt)?;
         let row = insert(&editor, found, metadata(&editor, decode_metadata(origin))?)?;
@@ -144,7 +145,7 @@ impl<'a> Adopter<'a> {
                 let key = if path_of_key(&bucket.name, &beside).is_ok() { beside } else { format!("~{id}~") };
                 Place { slot: Slot::of_key(tables, &bucket, &key)?, bucket }
             }
-            (None, _) => self.lost_and_found(id, &origin, is_whole)?,
+            (None, _) => self.lost_and_found(id, &origin, &parts, is_whole)?,
         };
         let editor = self.admit(bucket, &origin, Leases::Exempt)?;
         let upload = begun.map_or_else(|| create_upload(&editor, id, &slot, &parts), Ok)?;
@@ -171,8 +172,16 @@ impl<'a> Adopter<'a> {
         Ok(split_refusal(admitted)?.is_ok().then_some(place))
     }
 
-    fn lost_and_found(&self, id: VersionId, origin: &Origin, is_whole: bool) -> rusqlite::Result<Place> {
-        place::lost_and_found(self.at, &self.admin, self.command.wall_millis, id, &origin.path, is_whole)
+    fn lost_and_found(
+        &self,
+        id: VersionId,
+        origin: &Origin,
+        parts: &[Found],
+        is_whole: bool,
+    ) -> rusqlite::Result<Place> {
+        let allowed = place::allowed_clusters(self.at.tables, parts)?;
+        let bucket = place::private_bucket(self.at, &self.admin, self.command.wall_millis, &allowed)?;
+        place::lost_and_found(self.at.tables, bucket, id, &origin.path, is_whole)
     }
 
     /// If the uploader was created after the backup, the bucket's owner takes their place.

@@ -14,10 +14,12 @@ use proto::objects::v1::origin::Position;
 use proto::rights::Rights;
 
 use super::*;
+use crate::buckets::tests::places;
 use crate::core::update::to_map;
 use crate::machine::fixture::{ALPHA, TestGroup};
 use crate::model::backups::{origin, staged};
 use crate::model::buckets::bucket;
+use crate::model::clusters;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::names::tree;
 use crate::objects::tests::imports;
@@ -175,6 +177,27 @@ fn file_without_a_safe_path_goes_to_a_private_lost_and_found() {
     group.grant("root", "/root", "bob", Rights::READ);
     stage_paths(&mut group, ALPHA, &[(109, "/new/b")]);
     assert_eq!(adopt(&mut group), ["109 /lost-found/lost+found/new/b"]);
+}
+
+#[test]
+fn file_in_lost_and_found_keeps_its_place_or_else_its_cluster() {
+    let mut group = TestGroup::new();
+    group.register("beta", BETA).unwrap();
+    group.set_bucket(places::place("alpha"));
+    group.make_directory("ada", "/ada/directory");
+    group.make_directory("bob", "/bob/directory");
+    roll_back(&group);
+    stage_paths(&mut group, ALPHA, &[(101, "/ada/directory"), (102, "/bob/directory"), (103, "/new/a")]);
+    stage_paths(&mut group, BETA, &[(104, "/new/b")]);
+    let expected = [
+        "101 /lost-found/lost+found/ada/directory",
+        "102 /root/lost+found/bob/directory",
+        "103 /lost-found/lost+found/new/a",
+        "104 /lost-found-2/lost+found/new/b",
+    ];
+    assert_eq!(adopt(&mut group), expected);
+    let place_of = |name| clusters::place::of(&group.tables, group.bucket(name).id).unwrap().names().join(",");
+    assert_eq!(["root", "lost-found", "lost-found-2"].map(place_of), ["", "alpha", "beta"]);
 }
 
 #[test]

@@ -49,7 +49,7 @@ fn describe_choices(clusters: &[ClusterCondition]) -> String {
 }
 
 /// Gives a new bucket its place. No cluster holds or caches any of its chunks yet.
-pub(super) fn insert(tables: &Connection, bucket: BucketId, new: &Place) -> rusqlite::Result<()> {
+pub(crate) fn insert(tables: &Connection, bucket: BucketId, new: &Place) -> rusqlite::Result<()> {
     cache_rule::record_change(tables, new, new)?;
     place::set(tables, bucket, new)
 }
