@@ -73,7 +73,7 @@ async fn upload_stays_in_its_place_and_only_a_writer_learns_why_it_cannot() {
     alpha.beat().await;
     beta.beat().await;
     let refusal = root.open_path("/root/file").await.unwrap_err();
-    assert!(refusal.message.starts_with("the bucket's place is alpha, where"), "{refusal:?}");
+    assert!(refusal.message.starts_with("in the bucket's place, no cluster"), "{refusal:?}");
     let hidden = ada.open_path("/root/file").await.unwrap_err();
     assert_eq!(hidden.code, ada.open_path("/absent/file").await.unwrap_err().code);
     supernode.stop().await;

@@ -398,12 +398,12 @@ impl EpochReports {
         }
     }
 
-    /// Names the bucket's place in `refusal`, if it has one. If a metadata disk is full, names that disk in the hint of
-    /// an out-of-space refusal. Adding chunk disks would not help in that case.
+    /// Says in `refusal` that the bucket has a place, but not which, because the writer may not own the bucket (P9). If
+    /// a metadata disk is full, names that disk in the hint of an out-of-space refusal. Adding chunk disks would not
+    /// help in that case.
     fn explain(&self, mut refusal: Refusal, allowed: &AllowedClusters) -> Refusal {
         if !allowed.place.is_anywhere() {
-            let names = allowed.place.names().join(",");
-            let message = format!("the bucket's place is {names}, where {}", refusal.message());
+            let message = format!("in the bucket's place, {}", refusal.message());
             let remedy = "an administrator can change the place with `dbfs bucket set NAME --place LIST`";
             let hint = format!("{}; {remedy}", refusal.hint_text());
             refusal = Refusal::new(refusal.kind(), refusal.error_code(), message).hint(hint);

@@ -204,7 +204,7 @@ async fn open_in_memory(
 }
 
 /// Chooses the cluster for a new session. If no cluster can be chosen, returns `None` when the upload already has a
-/// session or the command will deny it, and an error otherwise. That error may name the bucket's place (P9).
+/// session or the command will deny it, and an error otherwise. That error may mention the bucket's place (P9).
 async fn choose_cluster(
     context: &Arc<Context>,
     epoch: Epoch,

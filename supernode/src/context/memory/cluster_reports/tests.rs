@@ -283,5 +283,5 @@ fn refusal_and_room_are_those_of_the_place() {
     let criteria = Criteria { allowed: only_lyon(), ..Criteria::default() };
     let refusal = leader_of_sites(&[1, 2]).assign(OURS, Some(1), &criteria, POLICY, &Random::seeded(4)).unwrap_err();
     assert_eq!(refusal.kind(), Kind::Retry);
-    assert_eq!(refusal.message(), "the bucket's place is lyon, where no cluster accepts new files at the moment");
+    assert_eq!(refusal.message(), "in the bucket's place, no cluster accepts new files at the moment");
 }
