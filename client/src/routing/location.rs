@@ -1,7 +1,8 @@
 //! The client's cluster and site, and the order in which it prefers the clusters that store a version.
 //!
 //! Every reply to `Hello` says where the client's machine is, so a running client follows changes. For a machine that
-//! the supernodes do not know, the client measures which sites are near, but only once it transfers a file.
+//! the supernodes do not know, the client measures which sites are near, but only once it transfers a file. A client
+//! with a home cluster measures nothing, because it may be permitted to reach only that cluster.
 //!
 //! Invariant: the location is only a preference. No call fails because of it, and no cluster is left out of a read.
 
@@ -22,6 +23,8 @@ use crate::settings::Seams;
 
 const MEASURE_PERIOD: Duration = Duration::from_secs(60);
 const HELLO_WAIT_MAX: Duration = Duration::from_secs(2);
+/// A longer first measurement ends in the background. A site that is really near answers all rounds within this time.
+const MEASURE_WAIT_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
 pub(super) struct Locator {
@@ -94,7 +97,10 @@ impl Locator {
 
 impl Router {
     pub(super) fn learn_location(&self, reply: &HelloReply) {
-        let reported = reply.location.clone().unwrap_or_default();
+        let mut reported = reply.location.clone().unwrap_or_default();
+        if self.with_home(|_| ()).is_some() {
+            reported.probes.clear();
+        }
         let now = self.settings.seams.clock.now();
         let mut state = self.entry.locator.state.lock();
         if reported.is_site_unknown && !state.reported.is_site_unknown {
@@ -136,7 +142,8 @@ impl Router {
             seams.clock.timeout(HELLO_WAIT_MAX, Box::pin(self.hello())).await;
         }
         locator.state.lock().measured_at = Some(seams.clock.now());
-        Arc::clone(locator).measure(seams.clone()).await;
+        let measurement = task::spawn(Arc::clone(locator).measure(seams.clone()));
+        seams.clock.timeout(MEASURE_WAIT_MAX, measurement).await;
         locator.state.lock().is_used = true;
     }
 
@@ -162,9 +169,52 @@ impl Router {
 
 #[cfg(test)]
 mod tests {
+    use std::io;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use common::net::{Connection, Listen, Network, Pending, Transport};
+    use common::tls::Reloadable;
     use proto::names::v1::SiteProbe;
+    use rustls::RootCertStore;
 
     use super::*;
+    use crate::routing::home::Home;
+    use crate::settings::Settings;
+
+    /// Counts the attempts to connect, and answers none.
+    #[derive(Default)]
+    struct Silence(AtomicUsize);
+
+    impl Transport for Silence {
+        fn bind<'a>(&'a self, _: &'a str) -> Pending<'a, io::Result<Box<dyn Listen>>> {
+            unreachable!("a client binds no address")
+        }
+
+        fn connect<'a>(&'a self, _: &'a str) -> Pending<'a, io::Result<Connection>> {
+            self.0.fetch_add(1, Ordering::Relaxed);
+            Box::pin(std::future::pending())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn silent_sites_delay_a_transfer_briefly_and_are_not_dialled_with_a_home_cluster() {
+        for has_home in [false, true] {
+            let silence = Arc::new(Silence::default());
+            let seams = Seams { network: Network::from_transport(Arc::<Silence>::clone(&silence)), ..Seams::real() };
+            let tls = common::tls::client_builder().with_root_certificates(RootCertStore::empty());
+            let tls = Reloadable::new(tls.with_no_client_auth());
+            let settings = Settings { seams: seams.clone(), ..Settings::new(Vec::new(), "") };
+            let router = Arc::new(Router::with_tls(settings, tls.clone(), tls));
+            let home = Home { location: ClusterLocation::default(), host: String::new(), zone: String::new() };
+            *router.entry.home.lock() = has_home.then_some(home);
+            let location = Some(ClientLocation { probes: vec![SiteProbe::default()], ..ClientLocation::default() });
+            router.learn_location(&HelloReply { location, ..HelloReply::default() });
+            let begun = seams.clock.now();
+            router.locate().await;
+            assert!(seams.clock.now().since(begun) < 2 * MEASURE_WAIT_MAX);
+            assert_eq!(silence.0.load(Ordering::Relaxed), usize::from(!has_home));
+        }
+    }
 
     fn order(state: &State, impaired: &str) -> String {
         let cluster = |name: &str, site: &str| ClusterLocation {
