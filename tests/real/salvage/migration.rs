@@ -54,6 +54,26 @@ fn starting_on_pre_release_data_names_salvage() {
 }
 
 #[test]
+fn no_file_is_copied_until_its_bucket_has_a_place_in_the_target() {
+    let mut source = Installation::start(SHAPE);
+    source.run(["cluster", "set", "alpha", "--site", "lyon"]).ok();
+    source.run(["bucket", "create", "lab", "--place", "lyon"]).ok();
+    let file = source.scratch().join("file");
+    std::fs::write(&file, "placed").unwrap();
+    source.run(["upload", file.to_str().unwrap(), "/lab/file"]).ok();
+    source.kill_all();
+
+    let target = Installation::start(SHAPE);
+    let salvage = || target.run(["salvage", source.data().to_str().unwrap(), "--to", "local:/"]);
+    let refused = salvage();
+    assert!(refused.code != 0 && refused.err.contains("lab (lyon)"), "{refused:?}");
+    assert_eq!(target.run(["stat", "/lab/file"]).code, 3);
+    target.run(["bucket", "set", "lab", "--place", "alpha"]).ok();
+    salvage().ok();
+    target.run(["stat", "/lab/file"]).ok();
+}
+
+#[test]
 fn pre_release_data_is_migrated_despite_a_crash() {
     let (source, target) = (StoppedInstallation::pre_release(), Installation::start(SHAPE));
     salvage(&target, &source, &["-n"]).ok();

@@ -4,6 +4,7 @@
 //! Invariants:
 //! - An existing user keeps their password, role and quota, so the administrator's own login keeps working.
 //! - Files never go into a bucket that belongs to another user in the target (P9).
+//! - No file is copied while a bucket lacks the place that it had in the source, or one of the target's.
 //! - Quotas and restrictions are set after the files are copied, because older files may violate them.
 
 use cli::output::failure::Failure;
@@ -97,12 +98,11 @@ impl<'a> Accounts<'a> {
                 self.update_bucket(name, |change| change.copies = Some(*copies))?;
             }
             self.set_trash_and_links(name)?;
-            self.set_place(name)?;
             if let Some(mark) = mark.as_ref().filter(|_| !unconfirmed.contains(name)) {
                 self.apply_change(&subject, client.objects().change(mark.change(name)))?;
             }
         }
-        Ok(())
+        self.set_places(buckets.iter().map(|(name, ..)| name.as_str()))
     }
 
     /// The affected buckets in which the target has entries of its own, unless `merged` has `/BUCKET`.
@@ -164,17 +164,37 @@ impl<'a> Accounts<'a> {
         if change.is_empty() { Ok(()) } else { self.update_bucket(name, |empty| *empty = change) }
     }
 
-    /// Precedes the files, so that none is stored outside the place. A bucket of the target keeps its own place.
-    fn set_place(&self, name: &str) -> Result<(), Failure> {
-        if self.bucket(name).and_then(|found| found.place.as_ref()).is_some_and(|own| !own.is_empty()) {
+    /// A bucket of the target keeps its own place. Fails if the target lacks a cluster or site of any other place.
+    fn set_places<'n>(&self, buckets: impl Iterator<Item = &'n str>) -> Result<(), Failure> {
+        let has_own = |name: &str| self.bucket(name).and_then(|it| it.place.as_ref()).is_some_and(|it| !it.is_empty());
+        let query = "SELECT p.name FROM buckets b JOIN bucket_places p USING (bucket_id) WHERE b.name = ?1";
+        let mut unplaced = Vec::new();
+        for name in buckets.filter(|name| !has_own(name)) {
+            match self.names.all_rows::<String>(query, [name]) {
+                Some(names) if names.is_empty() => {}
+                Some(names) if !self.has_locations(&names)? => unplaced.push(format!("{name} ({})", names.join(","))),
+                Some(_) if self.report.is_dry_run => {}
+                Some(names) => {
+                    let change = BucketConfig { place: Some(Place { names }), ..BucketConfig::default() };
+                    self.target.wait(self.target.client.buckets().update(name, change))?;
+                }
+                None => self.report.record_loss(&format!("bucket {name}"), damaged("its place is unreadable"))?,
+            }
+        }
+        if unplaced.is_empty() {
             return Ok(());
         }
-        let query = "SELECT p.name FROM buckets b JOIN bucket_places p USING (bucket_id) WHERE b.name = ?1";
-        match self.names.all_rows::<String>(query, [name]) {
-            Some(names) if names.is_empty() => Ok(()),
-            Some(names) => self.update_bucket(name, |change| change.place = Some(Place { names })),
-            None => self.report.record_loss(&format!("bucket {name}"), damaged("its place is unreadable")),
-        }
+        let message = format!("the target lacks a cluster or site in the place of: {}", unplaced.join(", "));
+        Err(Failure::of(ErrorCode::ClusterNotFound, message).hint(
+            "a run without -n creates these buckets, and copies no file; give each a place in the target with \
+             `dbfs bucket set NAME --place LIST`, and run again",
+        ))
+    }
+
+    /// Whether each of `names` is a cluster or a site of the target.
+    fn has_locations(&self, names: &[String]) -> Result<bool, Failure> {
+        let clusters = self.target.wait(self.target.client.monitoring().status())?.clusters;
+        Ok(names.iter().all(|name| clusters.iter().any(|cluster| cluster.name == *name || cluster.site == *name)))
     }
 
     /// Fails if the bucket exists in the target with a different owner. The exception is an empty target bucket that is
