@@ -10,10 +10,12 @@ use common::spread::{Location, SiteRank};
 use common::{address, site};
 use consensus::{Member, Sites};
 use proto::error::RpcError;
+use proto::names_log::v1 as log;
 use rusqlite::Connection;
 use server::background::Step;
 
 use crate::context::Context;
+use crate::core::location_map::{LocationMap, host_of};
 use crate::enrollment::domains::domains;
 use crate::model::clusters::cluster;
 
@@ -23,18 +25,19 @@ pub(crate) async fn refresh(context: Arc<Context>) -> Result<Step, RpcError> {
     Ok(Step::Idle)
 }
 
+#[derive(Default)]
 struct Topology {
     /// The failure domains of the machines of `dbfs server`, by their names.
     machines: BTreeMap<String, String>,
     /// Without the retired ones.
     clusters: Vec<LocatedCluster>,
+    /// The machines of their nodes.
+    nodes: LocationMap,
 }
 
 struct LocatedCluster {
     name: String,
     site: String,
-    /// The control addresses of its nodes.
-    addresses: Vec<String>,
 }
 
 impl LocatedCluster {
@@ -45,11 +48,16 @@ impl LocatedCluster {
 
 impl Topology {
     fn read(tables: &Connection) -> rusqlite::Result<Self> {
-        let clusters = cluster::all(tables)?.into_iter().filter(|cluster| !cluster.retired).map(|cluster| {
-            let addresses = cluster.members.0.members.into_iter().map(|member| member.control).collect();
-            LocatedCluster { name: cluster.name, site: cluster.site, addresses }
-        });
-        Ok(Self { machines: domains(tables)?, clusters: clusters.collect() })
+        let mut topology = Self { machines: domains(tables)?, ..Self::default() };
+        for cluster in cluster::all(tables)?.iter().filter(|cluster| !cluster.retired) {
+            topology.add_cluster(&cluster.name, &cluster.site, &cluster.members.0.members);
+        }
+        Ok(topology)
+    }
+
+    fn add_cluster(&mut self, name: &str, site: &str, nodes: &[log::Member]) {
+        self.nodes.add_cluster(name, site, nodes);
+        self.clusters.push(LocatedCluster { name: name.to_owned(), site: site.to_owned() });
     }
 
     fn locate(&self, members: &[Member]) -> Sites {
@@ -83,18 +91,9 @@ impl Topology {
         if let Some(domain) = self.machines.get(&member.host) {
             return Some(domain);
         }
-        let host = public_host(&member.control)?;
-        let is_there = |cluster: &&LocatedCluster| cluster.addresses.iter().any(|it| public_host(it) == Some(host));
-        let mut clusters = self.clusters.iter().filter(is_there);
-        let first = clusters.next()?;
-        clusters.next().is_none().then(|| first.domain())
+        // A loopback address identifies no machine.
+        self.nodes.site_of(host_of(&member.control)).filter(|_| !address::is_loopback(&member.control))
     }
-}
-
-/// The host in `control`, unless it is a loopback address, which identifies no machine.
-fn public_host(control: &str) -> Option<&str> {
-    let (host, _) = address::parse(control).ok()?;
-    (!address::is_loopback(control)).then_some(host)
 }
 
 #[cfg(test)]
@@ -111,14 +110,19 @@ mod tests {
     }
 
     fn topology(site_of_alpha: &str) -> Topology {
-        let cluster = |name: &str, site: &str, hosts: &[&str]| LocatedCluster {
-            name: name.into(),
-            site: site.into(),
-            addresses: hosts.iter().map(|host| format!("{host}:7100")).collect(),
-        };
-        let alpha = cluster("alpha", site_of_alpha, &["a", "both", "machine", "127.0.0.1"]);
+        let node = |host: &str| log::Member { control: format!("{host}:7100"), ..log::Member::default() };
         let machines = [("machine".to_owned(), "beta".to_owned())].into();
-        Topology { machines, clusters: vec![alpha, cluster("beta", "", &["b", "both"])] }
+        let mut topology = Topology { machines, ..Topology::default() };
+        topology.add_cluster("alpha", site_of_alpha, &["a", "both", "machine", "127.0.0.1"].map(node));
+        topology.add_cluster("beta", "", &["b", "both"].map(node));
+        topology
+    }
+
+    #[test]
+    fn machine_with_two_clusters_of_one_site_is_in_that_site() {
+        let mut topology = topology("paris");
+        topology.add_cluster("gamma", "paris", &[log::Member { control: "a:7200".into(), ..log::Member::default() }]);
+        assert_eq!(topology.site_of(&member(1, "a")), Some("paris"));
     }
 
     #[test]

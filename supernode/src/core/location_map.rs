@@ -1,4 +1,4 @@
-//! Finds the cluster and the site of a client's machine.
+//! Finds the cluster and the site of the machine of a client or a supernode.
 //!
 //! The result is only a preference, so a missing answer is safe. A name or an address that belongs to several sites
 //! gives none. Here, a cluster without a site counts as a site of its own name.
@@ -88,6 +88,13 @@ impl LocationMap {
         }
     }
 
+    /// The site of the machine with this host name or IP address.
+    pub(crate) fn site_of(&self, name: &str) -> Option<&str> {
+        let all = self.machines.get(&name.to_ascii_lowercase())?;
+        let first = all.first()?;
+        all.iter().all(|other| other.site == first.site).then_some(first.site.as_str())
+    }
+
     fn find_setting(&self, name: &str) -> Option<Location> {
         if let Some((cluster, site)) = self.sites.iter().find(|(cluster, _)| cluster.eq_ignore_ascii_case(name)) {
             return Some(Location { cluster: cluster.clone(), site: site.clone() });
@@ -98,10 +105,10 @@ impl LocationMap {
 
     /// A machine with nodes of several clusters of one site is in that site, and in no cluster.
     fn find_machine(&self, name: &str) -> Option<Location> {
+        let site = self.site_of(name)?.to_owned();
         let all = self.machines.get(&name.to_ascii_lowercase())?;
-        let first = all.first()?;
-        let cluster = if all.len() == 1 { first.cluster.clone() } else { String::new() };
-        all.iter().all(|other| other.site == first.site).then(|| Location { cluster, site: first.site.clone() })
+        let only = all.first().filter(|_| all.len() == 1);
+        Some(Location { cluster: only.map(|it| it.cluster.clone()).unwrap_or_default(), site })
     }
 
     /// Empty if there is nothing to choose between.
@@ -116,7 +123,7 @@ impl LocationMap {
     }
 }
 
-fn host_of(endpoint: &str) -> &str {
+pub(crate) fn host_of(endpoint: &str) -> &str {
     address::parse(endpoint).map_or("", |(host, _)| host.trim_matches(['[', ']']))
 }
 
