@@ -241,7 +241,7 @@ chunkserver:
   zone: ""
   # Name of the machine. Processes with the same host are one failure domain. Empty: the machine's own name.
   host: ""
-  # The site of a cluster that has never had one. `dbfs cluster set NAME --site SITE` changes it later.
+  # The cluster's site, if most nodes that name one agree. A site from `dbfs cluster set` takes precedence.
   site: ""
   # Directory for metadata: Raft log, state machine, identity of the node.
   data_dir: ""

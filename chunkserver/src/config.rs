@@ -35,7 +35,7 @@ common::settings! {
         /// Name of the machine; processes with the same host are one failure domain. Empty: the name of the node, which
         /// is then its own failure domain.
         pub host: String = String::new(),
-        /// The site of a cluster that has never had one. The supernodes store it, and `dbfs cluster set` changes it.
+        /// The cluster's site, if most nodes that name one agree. A site from `dbfs cluster set` takes precedence.
         pub site: String = String::new(),
         /// Directory of metadata: Raft log, state machine, identity of the node.
         pub data_dir: PathBuf = PathBuf::new(),

@@ -13,7 +13,7 @@ use common::encryption::{Cipher, key_file, room};
 use common::shutdown::Shutdown;
 use common::task;
 use common::tls::{Identity, Role};
-use consensus::{Group, Settings};
+use consensus::{Group, MemberRecord, Settings};
 use futures::future::BoxFuture;
 use proto::CONTROL_MESSAGE_BYTES_MAX;
 use proto::backup::v1::cluster_metadata_server::ClusterMetadataServer;
@@ -137,7 +137,10 @@ fn settings(
         label: format!("cluster-{}", config.cluster),
         role: Role::Chunkserver(config.cluster.clone()),
         identity: Arc::new(identity),
-        record: member_record(announced.control, announced.data, &config.node, &config.host, &config.zone),
+        record: MemberRecord {
+            site: config.site.clone(),
+            ..member_record(announced.control, announced.data, &config.node, &config.host, &config.zone)
+        },
         join: config.join.clone(),
         found: config.found,
         voters: config.voters as usize,

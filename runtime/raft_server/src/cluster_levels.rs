@@ -12,6 +12,8 @@ pub const VERIFIED_COPIES: FeatureLevel = FeatureLevel::new(11);
 pub const TIMELINE_PROOF: FeatureLevel = VERIFIED_COPIES;
 /// Every build that supports this level pulls chunks from other clusters when its leader orders that.
 pub const PULLS: FeatureLevel = VERIFIED_COPIES;
+/// The record of each member has the site in its configuration.
+pub const SITES: FeatureLevel = VERIFIED_COPIES;
 
 /// The highest feature level that this build knows.
 pub const LATEST: FeatureLevel = VERIFIED_COPIES;

@@ -1,5 +1,6 @@
 //! The cluster's state, as reported to the names group and shown by `dbfs status`.
 
+mod site;
 mod uncertainty;
 
 use std::collections::BTreeMap;
@@ -72,7 +73,7 @@ pub(crate) async fn build(cluster: &Cluster, leadership: &Leadership) -> Result<
         uploads_open: counted.uploads_open,
         accepts_files: refuses_because.is_empty(),
         refuses_because,
-        site: cluster.config.site.clone(),
+        site: site::of_members(&group.members, &cluster.config.site),
         voters_wanted: cluster.group.voters_wanted() as u32,
         voters_configured: Some(cluster.config.voters),
         promises_two_failures: cluster.group.promises_two_failures(),

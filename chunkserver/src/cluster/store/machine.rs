@@ -25,6 +25,7 @@ impl Machine for ClusterMachine {
 
     const FLOOR: FeatureLevel = cluster_levels::PREVIOUS_LEVEL;
     const HISTORY_LEVEL: Option<FeatureLevel> = Some(upgrade::SAFEGUARDS);
+    const SITE_LEVEL: Option<FeatureLevel> = Some(cluster_levels::SITES);
 
     fn level(&self) -> FeatureLevel {
         cluster_levels::LATEST

@@ -120,12 +120,14 @@ fn withdrawal_releases_a_name_and_the_founder_may_give_the_site() {
 }
 
 #[test]
-fn report_gives_only_the_first_site_and_never_overrides_a_command() {
+fn report_changes_the_site_but_neither_erases_it_nor_overrides_a_command() {
     let group = &mut TestGroup::new();
-    assert_eq!(["paris", "", "lyon"].map(|site| report(group, "alpha", ALPHA, site)), ["paris"; 3]);
+    assert_eq!(["paris", "", "lyon"].map(|site| report(group, "alpha", ALPHA, site)), ["paris", "paris", "lyon"]);
     assert_eq!(set_site(group, "ada", "alpha", ""), "E_DENIED");
     ok(set_site(group, "root", "alpha", ""));
     assert_eq!(report(group, "alpha", ALPHA, "paris"), "");
+    ok(set_site(group, "root", "alpha", "nice"));
+    assert_eq!(report(group, "alpha", ALPHA, "paris"), "nice");
 }
 
 #[test]

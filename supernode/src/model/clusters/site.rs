@@ -1,7 +1,7 @@
 //! The sites of clusters, and how each has received its site.
 //!
-//! Invariant: from [`levels::SITES`] on, a cluster's report can only give it its first site. The report has the
-//! configuration of whichever node leads, so it would otherwise change or erase the site with every election.
+//! Invariant: from [`levels::SITES`] on, a cluster's report neither erases its site nor changes one that a command has
+//! set. The report has no site if the nodes name none, or disagree.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +48,7 @@ pub(crate) fn of_name(tables: &Connection, name: &str) -> Result<Option<String>,
 /// The site of the `known` cluster once it has `reported` one.
 pub(crate) fn after_report(tables: &Connection, known: &Cluster, reported: &str) -> rusqlite::Result<String> {
     let query = "SELECT EXISTS (SELECT 1 FROM assigned_sites WHERE cluster = ?1 AND by_command = 1)";
-    let is_fixed = TABLES.exist(tables)? && (!known.site.is_empty() || row::one(tables, query, [sql(known.number)])?);
+    let is_fixed = TABLES.exist(tables)? && (reported.is_empty() || row::one(tables, query, [sql(known.number)])?);
     Ok(if is_fixed { known.site.clone() } else { reported.to_owned() })
 }
 
