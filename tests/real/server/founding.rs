@@ -62,3 +62,30 @@ fn machines_gain_a_role_from_a_token_or_a_command_and_lose_it() {
     second.retry("server --check");
     first.wait_for_status("health", |status| status["health"] == "healthy");
 }
+
+#[test]
+fn machine_without_a_master_key_starts_no_supernode_in_an_encrypted_installation() {
+    if !enter_network(5) {
+        return;
+    }
+    let key = ("DBFS__ENCRYPTION__KEY_FILE", "/run/m1/master.key");
+    let mut first = Machine::new("m1", 1, 1);
+    let mut second = Machine::new("m2", 2, 0);
+    first.run("encryption create-key master.key").ok();
+    first.environment.push(key);
+    first.start("--name m1 --disk d1");
+    first.invite(&second, "--roles gateway");
+    second.environment.push(key);
+    second.run(&format!("server --prepare --name m2 {JOIN}")).ok();
+    second.environment.pop();
+    second.start("");
+
+    first.run("node set --host m2 --roles supernode,gateway").ok();
+    first.wait_for_problem("has no master key");
+    let count_supernodes = |status: &Value| status["names"]["members"].as_array().map(Vec::len);
+    first.wait_for_status("one supernode", |status| count_supernodes(status) == Some(1));
+    second.stop();
+    second.environment.push(key);
+    second.start("");
+    first.wait_for_status("two supernodes", |status| count_supernodes(status) == Some(2));
+}

@@ -16,7 +16,7 @@ use proto::error::ErrorCode;
 use proto::machines::v1::{Configuration, SharedSettings};
 
 use super::setup::Machine;
-use super::{founding, join, profile, retire};
+use super::{founding, join, master_key, profile, retire};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -39,6 +39,8 @@ struct AdminLogin {
 pub(super) struct Outcome {
     pub(super) has_founded: bool,
     pub(super) reply: Option<CheckedIn>,
+    /// Why `reply` lacks a role that the machine was granted.
+    pub(super) deferred_role: Option<String>,
     pub(super) shared: Option<SharedSettings>,
     /// The status, if the machine is logged in.
     pub(super) status: Option<Report>,
@@ -83,6 +85,8 @@ impl Session {
             outcome.has_founded = true;
         }
         let mut reply = Box::pin(check_in(&client, report, configuration)).await?;
+        outcome.deferred_role =
+            Box::pin(master_key::defer_supernode(context, record, settings, &mut reply.membership)).await;
         let may_log_in = reply.membership.roles.contains(&ServerRole::Supernode);
         outcome.shared = reply.shared.take();
         outcome.reply = Some(reply);

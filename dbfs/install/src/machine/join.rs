@@ -3,7 +3,6 @@
 //! Invariant: the token, the clock and the ports in both directions are checked before anything changes. The token is
 //! used only once the machine's key is durable, so that the same command can finish an interrupted join.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use cli::connection::Target;
@@ -12,12 +11,9 @@ use cli::output::failure::{Exit, Failure};
 use client::Client;
 use client::machines::{CheckIn, JoinRequest, JoinToken, MachineKey, Membership, ServerRole};
 use common::time::Instant;
-use common::tls;
 use futures::future::join_all;
 use futures::stream::{FuturesOrdered, StreamExt};
 use proto::error::ErrorCode;
-use proto::server::v1::InspectRequest;
-use proto::server::v1::server_client::ServerClient;
 
 use super::address::{self, parse_host};
 use super::ports::{Ports, SUPERNODE_SLOTS};
@@ -151,7 +147,7 @@ pub(super) struct Inviter {
     pub(super) client: Client,
     /// The address of the supernode that answered.
     pub(super) supernode: String,
-    ca_pem: String,
+    pub(super) ca_pem: String,
     pub(super) token: JoinToken,
 }
 
@@ -163,20 +159,6 @@ impl Inviter {
             .connect(&Target { supernodes: vec![supernode.clone()], ca_pem: ca_pem.clone(), profile: None }, None)
             .await?;
         Ok(Self { client, supernode, ca_pem, token })
-    }
-
-    /// Fails if the installation is encrypted. A supernode without a key would store its names in plain text.
-    pub(super) async fn check_unencrypted(&self, context: &Context) -> Result<(), Failure> {
-        let failed = |cause: String| unreachable(format!("cannot query {}: {cause}", self.supernode));
-        let config = Arc::new(tls::client_config(&self.ca_pem, tls::ALPN_CONTROL)?);
-        let channel = proto::control::connect(&context.seams.network, &self.supernode, &tls::Role::Supernode, config);
-        let mut server = ServerClient::new(channel.map_err(|error| failed(error.to_string()))?);
-        let reply = server.inspect(InspectRequest {}).await.map_err(|status| failed(status.message().to_owned()))?;
-        if reply.get_ref().master_key_id.is_empty() {
-            return Ok(());
-        }
-        Err(Failure::of(ErrorCode::Config, "the installation is encrypted, but this machine has no master key")
-            .hint("copy the key file, and name it as encryption.key_file in the file of --config"))
     }
 
     /// Checks the token and the clock, and that this machine reaches all live servers. Fills in `record` as a join

@@ -5,19 +5,16 @@
 
 use cli::context::Context;
 use cli::output::failure::Failure;
-use client::machines::{MachineKey, ServerRole};
+use client::machines::ServerRole;
 use proto::error::ErrorCode;
 
 use super::join::{Inviter, digest_of};
-use super::record::Record;
+use super::setup::Machine;
+use super::{master_key, roles};
 
-pub(super) async fn add_roles(
-    context: &Context,
-    inviter: &Inviter,
-    key: &MachineKey,
-    record: &mut Record,
-) -> Result<(), Failure> {
-    let membership = match inviter.client.machines().add_roles(&inviter.token, key).await {
+pub(super) async fn add_roles(context: &Context, inviter: &Inviter, machine: &mut Machine) -> Result<(), Failure> {
+    let Machine { data, record, key, settings, .. } = machine;
+    let mut membership = match inviter.client.machines().add_roles(&inviter.token, key).await {
         Ok(membership) => membership,
         Err(error) if error.error_code() == ErrorCode::Config => return Err(error.into()),
         Err(error) => {
@@ -32,7 +29,11 @@ pub(super) async fn add_roles(
         context.console.note(&format!("{} has gained the roles {}", record.name, ServerRole::join(&gained)));
         record.other_token_digests.push(digest_of(&inviter.token));
     }
+    if let Some(reason) = master_key::defer_supernode(context, record, settings, &mut membership).await {
+        context.console.warn(&reason);
+    }
     record.follow(&membership);
+    roles::add_missing(record, data.path());
     Ok(())
 }
 

@@ -20,6 +20,7 @@ pub mod args;
 mod founding;
 mod join;
 mod later_token;
+mod master_key;
 mod setup;
 
 mod backups;

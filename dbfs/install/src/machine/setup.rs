@@ -22,7 +22,7 @@ use super::join::{self, Inviter, Seed};
 use super::origin::{self, Finding, Source};
 use super::record::{self, Disk, Purpose, Record};
 use super::settings::{Kept, Settings};
-use super::{address, disks, later_token, roles};
+use super::{address, disks, later_token, master_key, roles};
 use crate::local::layout::cluster_name;
 
 /// The directory below which the manual mounts disks.
@@ -208,7 +208,7 @@ async fn join(context: &Context, machine: &mut Machine, inviter: &Inviter) -> Re
     let mut expected = machine.record.clone();
     inviter.check(context, &mut expected, request.clone()).await?;
     if !machine.settings.base.encryption.is_set() {
-        inviter.check_unencrypted(context).await?;
+        master_key::check_unencrypted(context, &inviter.supernode, &inviter.ca_pem).await?;
     }
     roles::add_missing(&mut expected, machine.data.path());
     let _listeners = address::listen(&machine.settings.validate(&expected)?)?;
@@ -333,11 +333,7 @@ async fn join_again(
     if has_key {
         let report = join::bare_report(record, &machine.settings, &machine.key);
         match inviter.client.machines().check_in(&report, None).await {
-            Ok(_) => {
-                later_token::add_roles(context, &inviter, &machine.key, record).await?;
-                roles::add_missing(record, machine.data.path());
-                return Ok(());
-            }
+            Ok(_) => return later_token::add_roles(context, &inviter, machine).await,
             Err(error) if error.error_code() == ErrorCode::MachineUnknown => {}
             Err(error) => {
                 later_token::warn_unused(context, &Failure::from(error).message);
@@ -358,6 +354,11 @@ async fn replace_key(context: &Context, inviter: &Inviter, machine: &mut Machine
         let cluster = if record.cluster.is_empty() { String::new() } else { format!(" --cluster {}", record.cluster) };
         return Err(Failure::of(ErrorCode::JoinToken, "the token does not grant the roles that this machine has")
             .hint(format!("run `dbfs invite --roles {}{cluster}`", ServerRole::join(&record.roles))));
+    }
+    let gains_supernode =
+        expected.roles.contains(&ServerRole::Supernode) && record.of_role(ServerRole::Supernode).next().is_none();
+    if gains_supernode && !machine.settings.base.encryption.is_set() {
+        master_key::check_unencrypted(context, &inviter.supernode, &inviter.ca_pem).await?;
     }
     // If the machine was retired, its keys are revoked. Only a gateway can take another key and keep its place.
     for gateway in record.of_role(ServerRole::Gateway) {

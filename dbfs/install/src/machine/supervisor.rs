@@ -291,6 +291,7 @@ impl Supervisor<'_> {
                 .push(format!("{key} is ignored: the servers listen on all interfaces, unless --address is loopback"));
         }
         problems.extend(self.reconfiguration.problem(&self.machine));
+        problems.extend(self.latest.deferred_role.clone());
         problems.extend(self.backups.problem.clone());
         let is_silent = self.now().since(self.checked_in_at.unwrap_or(self.began)) > SILENCE_MAX;
         match &self.latest.failure {
@@ -317,7 +318,10 @@ impl Supervisor<'_> {
         let machine = self.machine.clone();
         let record = &machine.record;
         let mut report = join::bare_report(record, &machine.settings, &machine.key);
-        let configuration = self.reconfiguration.report(&machine);
+        let mut configuration = self.reconfiguration.report(&machine);
+        if configuration.problem.is_empty() {
+            configuration.problem = self.latest.deferred_role.clone().unwrap_or_default();
+        }
         let mut names = Vec::new();
         for process in &record.processes {
             let location = self.inspector.of(process);
