@@ -191,6 +191,7 @@ pub(super) const SUCCESSES: &[(&str, &[&str])] = &[
     ("cert rotate", &["cert", "rotate", "finish", "--offline", "--ca-dir", "CA", "ID"]),
     ("cert upload", &["cert", "upload", "--ca-dir", "@ca"]),
     ("cert download", &["cert", "download", "--ca-dir", "STORED"]),
+    ("invite --dry-run", &["invite", "-n", "--cluster", "gamma", "--site", "lyon"]),
     ("invite", &["invite", "--cluster", "alpha", "--roles", "Gateway,chunkserver"]),
     ("login", &["login", "@", "--ca-fingerprint", "#", "--user", "bob", "--as", "bob"]),
     ("whoami", &["whoami", "--profile", "bob"]),

@@ -1,6 +1,7 @@
 //! `dbfs invite`: creates a join token and prints the command for the next machine, or lists or withdraws tokens.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use client::Client;
@@ -11,6 +12,7 @@ use common::units::Span;
 use proto::error::ErrorCode;
 use serde_json::json;
 
+use crate::commands::preflight::print_planned;
 use crate::context::Context;
 use crate::output::failure::Failure;
 
@@ -18,6 +20,7 @@ use crate::output::failure::Failure;
 const SUPERNODE_HOSTS_MAX: usize = 5;
 /// Among several sites, each gets this many, so that it can provide a majority of the voters.
 const SUPERNODE_HOSTS_PER_SITE: usize = 3;
+const LIFETIMES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(30 * 86_400);
 const DEFAULT_PORT_SUFFIX: &str = ":7001";
 
 /// Prints the command with which another machine joins.
@@ -53,6 +56,9 @@ pub struct Args {
     /// Make the token with this id unusable
     #[arg(long, value_name = "ID", conflicts_with_all = ["expires", "roles", "cluster", "site", "list"])]
     withdraw: Option<String>,
+    /// Print what would be done
+    #[arg(short = 'n', long, conflicts_with = "list")]
+    dry_run: bool,
 }
 
 struct KnownCluster {
@@ -77,8 +83,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         return list(context, &client).await;
     }
     if let Some(id) = args.withdraw.as_deref().map(str::trim) {
-        client.machines().withdraw_invitation(id).await?;
-        return console.answer(&json!({ "id": id }), || format!("withdrew the token {id}"));
+        return withdraw(context, &client, id, args.dry_run).await;
     }
     let installation = client.monitoring().status().await?;
     let is_live = |member: &&Member| matches!(member.replication, Replication::UpToDate | Replication::CatchingUp);
@@ -87,8 +92,16 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         .ok_or_else(|| Failure::of(ErrorCode::NoLeader, "the supernodes have no leader"))?;
     let known = known_clusters(&client, &installation).await?;
     let terms = choose_terms(&args, &known, &live.iter().map(|member| member.host.as_str()).collect())?;
+    if terms.founds_cluster && installation.retired_clusters.contains(&terms.cluster) {
+        let message = format!("cluster {} was retired, and its name cannot be used again", terms.cluster);
+        return Err(Failure::of(ErrorCode::ClusterRetired, message).hint("choose another name"));
+    }
+    if args.dry_run {
+        client.machines().authority_certificates().await?;
+        return print_planned(console, &terms.cluster, &describe_plan(&known, &terms)?);
+    }
     if terms.founds_cluster {
-        confirm_founding(context, &installation, &known, &terms).await?;
+        confirm_founding(context, &known, &terms).await?;
     }
 
     let invitation = Box::pin(invite(&client, &known, terms)).await?;
@@ -128,6 +141,39 @@ async fn invite(client: &Client, known: &[KnownCluster], terms: InvitationTerms)
         }
         result => Ok(result?),
     }
+}
+
+/// The action of a dry run. Fails for terms that the supernodes would refuse.
+fn describe_plan(known: &[KnownCluster], terms: &InvitationTerms) -> Result<String, Failure> {
+    if !LIFETIMES.contains(&terms.expires_in) {
+        return Err(Failure::of(ErrorCode::Invalid, "an invitation must expire after 1s to 30d"));
+    }
+    let name = &terms.cluster;
+    let site = known.iter().find(|it| it.name == *name).map_or(&terms.site, |found| &found.site);
+    if !terms.site.is_empty() && !terms.site.eq_ignore_ascii_case(site) {
+        let hint = format!("leave out --site, or change it with `dbfs cluster set {name} --site {}`", terms.site);
+        return Err(Failure::of(ErrorCode::Config, format!("cluster {name} is not in site {}", terms.site)).hint(hint));
+    }
+    let mut parts = vec![format!("invite a machine with the roles {}", ServerRole::join(&terms.roles))];
+    if !name.is_empty() {
+        parts.push(format!("to {}cluster {name}", if terms.founds_cluster { "the new " } else { "" }));
+    }
+    if !site.is_empty() {
+        parts.push(format!("in site {site}"));
+    }
+    Ok(parts.join(" "))
+}
+
+async fn withdraw(context: &Context, client: &Client, id: &str, dry_run: bool) -> Result<(), Failure> {
+    if !dry_run {
+        client.machines().withdraw_invitation(id).await?;
+        return context.console.answer(&json!({ "id": id }), || format!("withdrew the token {id}"));
+    }
+    if !client.machines().open_invitations().await?.iter().any(|it| it.id.eq_ignore_ascii_case(id)) {
+        let message = format!("there is no usable token '{}'", id.escape_debug());
+        return Err(Failure::of(ErrorCode::NotFound, message).hint("`dbfs invite --list` shows the ids"));
+    }
+    print_planned(&context.console, id, &format!("withdraw the token {id}"))
 }
 
 async fn list(context: &Context, client: &Client) -> Result<(), Failure> {
@@ -194,17 +240,8 @@ fn choose_terms(args: &Args, known: &[KnownCluster], supernodes: &BTreeSet<&str>
 }
 
 /// Asks before a new name becomes a cluster, because it may be mistyped.
-async fn confirm_founding(
-    context: &Context,
-    installation: &Report,
-    known: &[KnownCluster],
-    terms: &InvitationTerms,
-) -> Result<(), Failure> {
+async fn confirm_founding(context: &Context, known: &[KnownCluster], terms: &InvitationTerms) -> Result<(), Failure> {
     let name = &terms.cluster;
-    if installation.retired_clusters.contains(name) {
-        let message = format!("cluster {name} was retired, and its name cannot be used again");
-        return Err(Failure::of(ErrorCode::ClusterRetired, message).hint("choose another name"));
-    }
     let place = if terms.site.is_empty() { "without a site".to_owned() } else { format!("in site {}", terms.site) };
     let names = names_in_use(known).join(", ");
     let asked = context.confirm(format!("There is no cluster '{name}'. Found it, {place}?")).await;
@@ -268,6 +305,16 @@ mod tests {
         assert!(!has_supernode("--cluster beta --site paris", &[alpha()]));
         assert!(has_supernode("--cluster beta", &[alpha(), cluster("beta", "", "fg")]));
         assert!(!has_supernode("--cluster beta", &[alpha(), cluster("beta", "lyon", "fgh")]));
+    }
+
+    #[test]
+    fn dry_run_describes_the_invitation_or_its_refusal() {
+        let known = [cluster("alpha", "paris", "a")];
+        let plan = |flags| describe_plan(&known, &terms(flags, &known).unwrap());
+        assert!(plan("-n").unwrap().ends_with("supernode,chunkserver,gateway to cluster alpha in site paris"));
+        assert!(plan("-n --cluster beta --site lyon").unwrap().ends_with("to the new cluster beta in site lyon"));
+        assert!(plan("-n --roles supernode").unwrap().ends_with("the roles supernode"));
+        assert!(plan("-n --site lyon").is_err() && plan("-n --expires 31d").is_err());
     }
 
     #[test]
