@@ -117,6 +117,8 @@ fn withdrawal_releases_a_name_and_the_founder_may_give_the_site() {
     assert_eq!(Vec::from_iter(domains(&group.tables).unwrap().into_values()), ["lyon", "geneva"]);
     assert!(invite(group, 4, &[Node], "any", "").contains("cannot be a cluster"));
     assert!(invite(group, 4, &[Node], "gamma", "a,b").contains("cannot be a site"));
+    assert!(invite(group, 4, &[Node], "gamma", "beta").contains("a cluster in site lyon"));
+    assert!(invite(group, 4, &[Node], "lyon", "paris").contains("the site of cluster beta"));
 }
 
 #[test]

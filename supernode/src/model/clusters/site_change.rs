@@ -34,11 +34,13 @@ pub(crate) fn check_names(tables: &Connection, name: &str, site: &str) -> Result
     {
         return Err(Refusal::invalid(ErrorCode::Invalid, format!("'{site:.100}' cannot be a site")).hint(rule).into());
     }
-    for other in condition::all(tables)?.into_iter().filter(|other| other.name != name) {
-        let message = if other.name == site && domain(&other.name, &other.site) != site {
-            format!("{site} is the name of a cluster in site {}", other.site)
-        } else if !name.is_empty() && other.site == name && domain(name, site) != name {
-            format!("{name} is the site of cluster {}, so a cluster of that name cannot be elsewhere", other.name)
+    let registered = condition::all(tables)?.into_iter().map(|it| (it.name, it.site));
+    let planned = founding::all(tables)?.into_iter().map(|it| (it.name, it.site));
+    for (other, other_site) in registered.chain(planned).filter(|(other, _)| other != name) {
+        let message = if other == site && domain(&other, &other_site) != site {
+            format!("{site} is the name of a cluster in site {other_site}")
+        } else if !name.is_empty() && other_site == name && domain(name, site) != name {
+            format!("{name} is the site of cluster {other}, so a cluster of that name cannot be elsewhere")
         } else {
             continue;
         };
