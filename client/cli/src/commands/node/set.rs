@@ -77,7 +77,10 @@ pub(super) async fn run(context: &Context, connection: &Connection, args: Args) 
     }
     client.machines().set(&name, &change, false).await?;
     if is_dismissed {
-        console.note("its backups may hold the CA's key: delete them, or replace the CA with `dbfs cert rotate`");
+        console.note(
+            "the CA's key stays in its backups, and on the first machine in ca/ of the data directory: delete them, \
+             or replace the CA with `dbfs cert rotate`",
+        );
     }
     let document = json!({ "host": name, "roles": roles });
     console.answer(&document, || format!("machine {} has {result}", console.name_out(&name)))
