@@ -3,7 +3,7 @@
 //! The steps are derived from the status, so they are right in whatever order the commands ran. The command that asks
 //! has already succeeded, so a failure here only shortens the advice.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use client::Client;
@@ -43,14 +43,14 @@ pub async fn print_after_recovery(context: &Context, client: &Client) {
 /// Follows `dbfs cluster retire`. Prints nothing if nothing is left to do.
 pub(super) async fn print_after_retirement(console: &Console, client: &Client) {
     let Ok(report) = client.monitoring().status().await else { return print(console, &[CHECK_STATUS.to_owned()]) };
-    let shortage = find_shortage(console, client, &report).await;
+    let shortage = warn_of_shortages(console, client, &report).await;
     print(console, &Vec::from_iter(recovery_step(&report).into_iter().chain(shortage)));
 }
 
 /// Follows `dbfs backup confirm`.
 pub async fn print_after_confirmation(console: &Console, client: &Client) {
     let Ok(report) = client.monitoring().status().await else { return print(console, &[CHECK_STATUS.to_owned()]) };
-    let mut steps = Vec::from_iter(find_shortage(console, client, &report).await);
+    let mut steps = Vec::from_iter(warn_of_shortages(console, client, &report).await);
     for tier in report.tiers.iter().filter(|tier| tier.read_only) {
         steps.push(format!("unless the original installation still runs, `dbfs tier take-over {}`", tier.name));
     }
@@ -121,25 +121,51 @@ fn recovery_step(report: &Report) -> Option<String> {
     })
 }
 
-/// Warns of the buckets that need more clusters than there are, and returns the remedy.
-async fn find_shortage(console: &Console, client: &Client, report: &Report) -> Option<String> {
-    let remaining = report.clusters.iter().filter(|cluster| !is_draining(cluster)).count().max(1);
+/// Warns of the buckets that need more clusters than their places have, and returns the remedy.
+async fn warn_of_shortages(console: &Console, client: &Client, report: &Report) -> Option<String> {
     let mut buckets = client.buckets().list().await.ok()?;
-    buckets.retain(|bucket| bucket.clusters as usize > remaining);
     buckets.sort_by(|one, other| one.name.cmp(&other.name));
-    for BucketDetails { name, clusters, cluster_ack, .. } in &buckets {
-        let effect = match *cluster_ack == ClusterAck::Sync {
-            true => "refuses uploads",
-            false => "has too few copies of its files",
-        };
-        console.warn(&format!("bucket {} {effect}: it needs {clusters} clusters", console.name(name)));
+    let mut names_by_flags: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for bucket in &buckets {
+        if let Some(Shortage { effect, flags }) = find_shortage(report, bucket) {
+            console.warn(&console.name(&format!("bucket {} {effect}", bucket.name)));
+            names_by_flags.entry(flags).or_default().push(&bucket.name);
+        }
     }
-    let names = Vec::from_iter(buckets.iter().map(|bucket| bucket.name.as_str())).join(" ");
-    (!buckets.is_empty()).then(|| {
-        format!(
-            "add a cluster with `dbfs invite --cluster NAME`, or accept fewer copies with `dbfs bucket set {names} \
-             --clusters {remaining}`"
-        )
+    let commands = names_by_flags.iter().map(|(flags, names)| format!("`dbfs bucket set {} {flags}`", names.join(" ")));
+    let commands = Vec::from_iter(commands).join(" and ");
+    (!commands.is_empty())
+        .then(|| format!("add a cluster with `dbfs invite --cluster NAME`, or lower the guarantees with {commands}"))
+}
+
+struct Shortage {
+    effect: String,
+    /// The flags of `dbfs bucket set` with which the remaining clusters suffice.
+    flags: String,
+}
+
+fn find_shortage(report: &Report, bucket: &BucketDetails) -> Option<Shortage> {
+    let remaining = || report.clusters.iter().filter(|cluster| !is_draining(cluster));
+    let total = remaining().count().max(1);
+    let wanted = bucket.clusters as usize;
+    let place = bucket.place.as_deref().unwrap_or_default();
+    let usable = match place.is_empty() {
+        true => total,
+        false => remaining().filter(|cluster| place.contains(&cluster.name) || place.contains(&cluster.site)).count(),
+    };
+    if usable == 0 {
+        let effect = format!("refuses uploads: no cluster is left in its place, {}", place.join(","));
+        let fewer = if wanted > total { format!(" --clusters {total}") } else { String::new() };
+        return Some(Shortage { effect, flags: format!("--place any{fewer}") });
+    }
+    let effect = match bucket.cluster_ack == ClusterAck::Sync {
+        true => "refuses uploads",
+        false => "has too few copies of its files",
+    };
+    let within = if place.is_empty() { String::new() } else { format!(" in its place, {}", place.join(",")) };
+    (wanted > usable).then(|| Shortage {
+        effect: format!("{effect}: it needs {wanted} clusters{within}"),
+        flags: format!("--clusters {usable}"),
     })
 }
 
@@ -147,6 +173,7 @@ async fn find_shortage(console: &Console, client: &Client, report: &Report) -> O
 mod tests {
     use client::machines::Machine;
     use proto::backup::v1::BackupStatus;
+    use proto::buckets::v1::Bucket;
 
     use super::*;
     use crate::fixture::installation;
@@ -166,5 +193,26 @@ mod tests {
 
         report.clusters[0].report_age = None;
         assert!(recovery_step(&report).unwrap().ends_with("`dbfs cluster retire alpha`"));
+    }
+
+    #[test]
+    fn shortage_counts_only_the_clusters_in_the_place() {
+        let mut report = installation();
+        let mut other = report.clusters[0].clone();
+        other.name = "beta".to_owned();
+        other.site = "lyon".to_owned();
+        report.clusters.push(other);
+        let remedy = |place: &[&str], clusters| {
+            let mut bucket = BucketDetails::from(Bucket::default());
+            bucket.place = Some(place.iter().copied().map(str::to_owned).collect());
+            bucket.clusters = clusters;
+            find_shortage(&report, &bucket).map(|shortage| shortage.flags).unwrap_or_default()
+        };
+        assert_eq!(remedy(&[], 2), "");
+        assert_eq!(remedy(&[], 3), "--clusters 2");
+        assert_eq!(remedy(&["alpha", "lyon"], 2), "");
+        assert_eq!(remedy(&["lyon", "paris"], 2), "--clusters 1");
+        assert_eq!(remedy(&["paris"], 1), "--place any");
+        assert_eq!(remedy(&["paris"], 3), "--place any --clusters 2");
     }
 }
