@@ -18,7 +18,12 @@ const VOTE_WAIT_MAX: Duration = Duration::from_secs(20);
 /// The machines of the lost `clusters` on which neither a supernode nor a gateway answers.
 pub(super) fn find<'a>(report: &'a Report, clusters: &[&str]) -> Vec<&'a Machine> {
     let is_lost = |machine: &&Machine| clusters.contains(&machine.cluster.as_str()) && !runs(report, machine);
-    report.machines.iter().filter(is_lost).collect()
+    report.machines.iter().filter(|machine| !may_be_third_voter(machine)).filter(is_lost).collect()
+}
+
+/// Every invitation of release 0.4.0 has named a cluster, so that name does not tell where such a machine stands.
+fn may_be_third_voter(machine: &Machine) -> bool {
+    machine.roles.contains(&ServerRole::Supernode) && !machine.roles.contains(&ServerRole::Chunkserver)
 }
 
 fn runs(report: &Report, machine: &Machine) -> bool {
@@ -88,5 +93,17 @@ mod tests {
             proto::gateway::v1::GatewayStatus { name: "web-gateway".into(), live: true, ..Default::default() };
         report.gateways.push(gateway.into());
         assert_eq!(Vec::from_iter(find(&report, &["alpha"]).iter().map(|machine| machine.name.as_str())), ["silent"]);
+    }
+
+    #[test]
+    fn silent_supernode_without_chunk_disks_is_not_lost_with_a_cluster() {
+        let mut report = installation();
+        let roles = vec![ServerRole::Supernode];
+        report.machines.push(Machine { name: "third".into(), cluster: "alpha".into(), roles, ..Machine::default() });
+        report.names.members[0].host = "third".into();
+        report.names.members[0].replication = Replication::Silent;
+        assert!(find(&report, &["alpha"]).is_empty());
+        report.machines[0].roles.push(ServerRole::Chunkserver);
+        assert_eq!(find(&report, &["alpha"]).len(), 1);
     }
 }
