@@ -47,10 +47,16 @@ fn describe_missing_leader(report: &Report) -> String {
         return "the group of supernodes has no leader, although a majority of them answers this client".to_owned();
     }
     let silent = list(silent.iter().map(|member| format!("{} at {}", member.name, member.control)));
+    let latest = report.names.members.iter().filter(|member| report.latest_supernodes.contains(&member.node));
+    let hosts = BTreeSet::from_iter(latest.map(|member| member.host.as_str()));
+    let machine = match Vec::from_iter(hosts).join(" or ").replace(char::is_control, " ") {
+        hosts if hosts.is_empty() => "a machine with a surviving supernode".to_owned(),
+        hosts => format!("machine {hosts}, which has the latest log"),
+    };
     format!(
         "the group of supernodes has no leader that this client can reach, and there is no answer from {silent}: \
          either a majority is down, or this client is cut off together with a minority. If the majority is permanently \
-         lost, run `dbfs node recover` on a machine with a surviving supernode"
+         lost, run `dbfs node recover` on {machine}"
     )
 }
 
@@ -192,6 +198,9 @@ mod tests {
         assert_eq!((health, problems.len()), (Health::Unavailable, 2), "{problems:?}");
         assert!(problems[0].contains("supernode-2 at 127.0.0.1:7002 and supernode-3 at 127.0.0.1:7003: either"));
         assert!(problems[1].starts_with("the state of cluster alpha is unknown"));
+        report.names.members[0].host = "beta1".to_owned();
+        report.latest_supernodes = vec![NodeId::new(1)];
+        assert!(report.problems()[0].text.contains("`dbfs node recover` on machine beta1,"));
         report.answering_supernodes.push(NodeId::new(3));
         assert!(report.problems()[0].text.ends_with("a majority of them answers this client"));
     }

@@ -1,5 +1,6 @@
 //! Reads the status without trusting a single supernode that sees no leader: it may be the one that is cut off (P16).
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use common::ids::NodeId;
@@ -21,6 +22,28 @@ pub(crate) struct Survey {
     pub(crate) reply: wire::StatusReply,
     /// Empty if there is a leader.
     pub(crate) answering_supernodes: Vec<NodeId>,
+    /// Those of them that have the latest log. Empty if one does not report its log.
+    pub(crate) latest_supernodes: Vec<NodeId>,
+}
+
+impl Survey {
+    const fn of_leader(reply: wire::StatusReply) -> Self {
+        Self { reply, answering_supernodes: Vec::new(), latest_supernodes: Vec::new() }
+    }
+}
+
+/// The last entry of a supernode's log. The default stands for release 0.4.0, which does not report it.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct LogEnd {
+    term: u64,
+    index: u64,
+}
+
+impl LogEnd {
+    fn of(reply: &wire::StatusReply) -> Self {
+        let end = reply.names.as_ref().map(|names| Self { term: names.last_log_term, index: names.last_log_index });
+        end.unwrap_or_default()
+    }
 }
 
 impl Client {
@@ -30,7 +53,7 @@ impl Client {
             let spec = CallSpec::member("status", self.0.supernodes());
             let mut reply = self.0.ask(spec, wire::StatusRequest {}).await?;
             if has_leader(&reply) {
-                return Ok(Survey { reply, answering_supernodes: Vec::new() });
+                return Ok(Survey::of_leader(reply));
             }
             let members = reply.names.clone().unwrap_or_default().members;
             let mut answers = FuturesUnordered::new();
@@ -44,20 +67,46 @@ impl Client {
                     ));
                 }
             }
-            let mut answering = vec![reply.answered_by];
+            let mut logs = BTreeMap::from([(NodeId::new(reply.answered_by), LogEnd::of(&reply))]);
             while let Some(answer) = answers.next().await {
                 let Some(other) = answer else { continue };
                 if has_leader(&other) {
-                    return Ok(Survey { reply: other, answering_supernodes: Vec::new() });
+                    return Ok(Survey::of_leader(other));
                 }
-                answering.push(other.answered_by);
+                logs.insert(NodeId::new(other.answered_by), LogEnd::of(&other));
                 reply.broken_links.extend(other.broken_links);
             }
-            Ok(Survey { reply, answering_supernodes: answering.into_iter().map(NodeId::new).collect() })
+            Ok(Survey {
+                reply,
+                latest_supernodes: find_latest(&logs),
+                answering_supernodes: logs.into_keys().collect(),
+            })
         })
     }
 }
 
 fn has_leader(reply: &wire::StatusReply) -> bool {
     reply.names.as_ref().is_some_and(|names| names.leader_node_id.is_some())
+}
+
+fn find_latest(logs: &BTreeMap<NodeId, LogEnd>) -> Vec<NodeId> {
+    let latest = logs.values().max().filter(|_| logs.values().all(|end| *end != LogEnd::default()));
+    logs.iter().filter(|(_, end)| Some(*end) == latest).map(|(node, _)| *node).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn latest_log_has_the_highest_term_and_is_unknown_if_a_supernode_reports_none() {
+        let mut logs = BTreeMap::from([
+            (NodeId::new(1), LogEnd { term: 1, index: 90 }),
+            (NodeId::new(2), LogEnd { term: 2, index: 80 }),
+            (NodeId::new(3), LogEnd { term: 2, index: 80 }),
+        ]);
+        assert_eq!(find_latest(&logs), [NodeId::new(2), NodeId::new(3)]);
+        logs.insert(NodeId::new(4), LogEnd::default());
+        assert!(find_latest(&logs).is_empty());
+    }
 }

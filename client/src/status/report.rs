@@ -106,6 +106,9 @@ pub struct Report {
     /// While there is no leader: the supernodes that answered this client.
     #[serde(skip)]
     pub answering_supernodes: Vec<NodeId>,
+    /// Those of them that have the latest log, if that is known.
+    #[serde(skip)]
+    pub(crate) latest_supernodes: Vec<NodeId>,
     /// The key-value stores, in order of name. Empty for non-administrators.
     pub stores: Vec<StoreSummary>,
     /// The number of dropped stores that can be restored. 0 if the caller is not an administrator.
@@ -308,6 +311,7 @@ impl TryFrom<wire::StatusReply> for Report {
             webhooks: wire.webhooks.into_iter().map(WebhookStatus::from).collect(),
             machines: wire.machines.into_iter().map(Machine::from).collect(),
             answering_supernodes: Vec::new(),
+            latest_supernodes: Vec::new(),
             settings_differences: Vec::new(),
         })
     }
@@ -357,8 +361,8 @@ impl Monitoring<'_> {
     /// # Errors
     /// `Denied` without a valid token.
     pub async fn report(self) -> Result<Report, Error> {
-        let Survey { mut reply, answering_supernodes } = self.0.survey_supernodes().await?;
+        let Survey { mut reply, answering_supernodes, latest_supernodes } = self.0.survey_supernodes().await?;
         self.confirm_links(&mut reply).await;
-        Ok(Report { answering_supernodes, ..reply.try_into()? }.without_removed_gateways())
+        Ok(Report { answering_supernodes, latest_supernodes, ..reply.try_into()? }.without_removed_gateways())
     }
 }
