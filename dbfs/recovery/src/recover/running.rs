@@ -46,7 +46,8 @@ pub(super) async fn run(context: &Context, machine: &LocalMachine, args: &Args) 
     for group in &groups {
         let planned = group.plan()?;
         console.message(&format!(
-            "{} has lost its majority: there is no answer from {}",
+            "{} has no majority here: there is no answer from {}. If they are only cut off, they still serve their own \
+             clients, and the recovery discards those changes: repair the network instead",
             group.name,
             console.name(&group.survey.silent.join(", "))
         ));
