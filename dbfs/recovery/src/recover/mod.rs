@@ -116,7 +116,8 @@ impl Args {
         command.args(self.group.iter().map(|group| format!("--group={group}")));
         command.args(switches.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)));
         command.uid(owner.uid()).gid(owner.gid()).current_dir("/").env_clear();
-        command.envs(context.environment.pairs().filter(|(name, _)| name.starts_with("DBFS__")));
+        // `encryption.key_command` may name a program without its directory.
+        command.envs(context.environment.pairs().filter(|(name, _)| name.starts_with("DBFS__") || name == "PATH"));
         Err(Failure::local("cannot run", Path::new(own_program()), &command.exec()))
     }
 }
