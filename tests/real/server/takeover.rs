@@ -1,9 +1,10 @@
-//! The site without the majority of the supernodes takes over with four commands, on one machine.
+//! The site without the majority of the supernodes takes over with four commands, on one machine. The other site
+//! keeps running behind a broken link, and returns afterwards.
 
 use dbfs_tests::within;
 use serde_json::Value;
 
-use super::machine::{Files, Machine, PATIENCE, enter_network};
+use super::machine::{Files, Machine, PATIENCE, enter_network, shell};
 
 fn join(first: &Machine, name: &str, number: u8, flags: &str) -> Machine {
     let mut machine = Machine::new(name, number, 1);
@@ -16,6 +17,20 @@ fn join(first: &Machine, name: &str, number: u8, flags: &str) -> Machine {
 fn count_voters(status: &Value, prefix: &str) -> usize {
     let members = status["names"]["members"].as_array().into_iter().flatten();
     members.filter(|member| member["voter"] == true && member["host"].as_str().unwrap().starts_with(prefix)).count()
+}
+
+fn connect(machines: &[Machine], bridge: &str) {
+    for machine in machines {
+        shell(&format!("ip link set dev {} master {bridge}", machine.name));
+    }
+}
+
+/// The first machine on which the status advises to recover.
+fn wait_for_advice(survivors: &[Machine]) -> &Machine {
+    within(PATIENCE, "the advice to recover", || {
+        let status = survivors[0].run("status --json").out;
+        survivors.iter().find(|machine| status.contains(&format!("`dbfs node recover` on machine {}", machine.name)))
+    })
 }
 
 #[test]
@@ -43,18 +58,17 @@ fn surviving_site_takes_over_with_four_commands() {
     let mut lost = [first, second];
     let mut survivors = beta;
     let mut cluster = "alpha";
-    if count_voters(&survivors[0].retry("status --json").json(), "beta") == 2 {
+    if count_voters(&survivors[0].run("status --json").json(), "beta") == 2 {
         std::mem::swap(&mut lost, &mut survivors);
         cluster = "beta";
     }
-    lost.into_iter().for_each(Machine::destroy);
-    survivors[0].wait_for_problem("dbfs node recover");
+    shell("ip link add name island up type bridge");
+    files.store(&lost[0], "vault");
+    connect(&lost, "island");
+    lost[0].retry("mkdir /logs/stale");
 
-    // A machine refuses if the other one has received a later entry.
-    let (machine, recovered) = within(PATIENCE, "the recovery", || {
-        let mut attempts = survivors.iter().map(|machine| (machine, machine.run("node recover --yes --json")));
-        attempts.find(|(_, ran)| ran.code == 0)
-    });
+    let machine = wait_for_advice(&survivors);
+    let recovered = machine.run("node recover --yes --json").ok();
     assert_eq!(recovered.json()["group"], "supernodes", "the surviving cluster is not rebuilt");
     assert!(recovered.err.contains(&format!("`dbfs cluster retire {cluster}`")), "{}", recovered.err);
     let retired = machine.run(&format!("cluster retire {cluster} --yes")).ok();
@@ -68,5 +82,14 @@ fn surviving_site_takes_over_with_four_commands() {
         status["health"] == "healthy" && status["machines"].as_array().is_some_and(|machines| machines.len() == 2)
     });
     files.store(machine, "vault");
+
+    connect(&lost, "switch");
+    for former in &lost {
+        let search = "grep -rq 'was rebuilt from another member' share/dbfs/server/logs";
+        within(PATIENCE, "a former supernode to stop", || former.shell(search).code == 0);
+    }
+    files.store(machine, "vault");
     survivors.iter().for_each(|survivor| files.verify(survivor));
+    assert!(!machine.retry("ls /logs").out.contains("stale"));
+    assert_eq!(count_voters(&machine.run("status --json").json(), cluster), 0);
 }
