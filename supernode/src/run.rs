@@ -46,7 +46,7 @@ use crate::context::recalls::Recalls;
 use crate::context::{Context, PATCH_KIB_IN_FLIGHT_MAX};
 use crate::metrics::Metrics;
 use crate::model::search::index::SearchIndex;
-use crate::{api, background, metric_sources};
+use crate::{api, background, metric_sources, sites};
 
 /// Limit per processor on concurrent requests that read a few rows. Further requests would only wait for each other.
 const LOOKUPS_PER_PROCESSOR: u32 = 4;
@@ -100,6 +100,13 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
         // Tables below the floor are raised only once the port is served. The loop "succession" asks then.
         Err(error) if error.code == ErrorCode::BelowFloor => {}
         Err(error) => tracing::warn!(%error, "cannot ask the clusters whether the supernodes were rebuilt"),
+    }
+    // Without the sites, a synchronous write would be acknowledged by one site alone.
+    match Box::pin(sites::refresh(Arc::clone(&context))).await {
+        Err(error) if error.code != ErrorCode::BelowFloor => {
+            tracing::warn!(%error, "cannot read the supernodes' sites")
+        }
+        Ok(_) | Err(_) => {}
     }
     process.serve(listener, tls.clone(), routes(&context))?;
     let mut loops = background::start(&context);
