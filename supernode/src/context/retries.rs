@@ -15,7 +15,7 @@ use common::error::Kind;
 use prost::Message;
 use prost::bytes::Bytes;
 use proto::control::Rpc;
-use proto::error::RpcError;
+use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
@@ -144,15 +144,18 @@ impl Call {
         stored.inspect(|reply| self.replies.record(reply)).map(reply_body).transpose()
     }
 
-    /// Like [`Call::replay`], but fails only with a stored refusal, because the handler's error is more precise.
+    /// Like [`Call::replay`], but fails only with a stored refusal, or if a second site has yet to confirm the stored
+    /// reply. Otherwise the handler's error is more precise.
     async fn replay_after_handler(&self) -> Result<(), RpcError> {
-        if let Ok(session) = LoginSession::authenticate(self).await
-            && let Ok(Some(stored)) = self.find_stored(self.key.map(|key| key.dedupe_request(session.principal))).await
-        {
-            self.replies.record(&stored);
-            reply_body(stored)?;
+        let Ok(session) = LoginSession::authenticate(self).await else { return Ok(()) };
+        match self.find_stored(self.key.map(|key| key.dedupe_request(session.principal))).await {
+            Ok(Some(stored)) => {
+                self.replies.record(&stored);
+                reply_body(stored).map(drop)
+            }
+            Err(error) if error.code == ErrorCode::OutcomeUnknown => Err(error),
+            Ok(None) | Err(_) => Ok(()),
         }
-        Ok(())
     }
 
     /// Commits a [step](Call::step) that changes nothing.
