@@ -22,7 +22,7 @@ use crate::context::Context;
 use crate::context::call::Call;
 use crate::context::names_group::unexpected_reply;
 use crate::model::backups::origin;
-use crate::model::clusters::backlog;
+use crate::model::clusters::{backlog, policy};
 use crate::model::error::ApplyError;
 use crate::uploads::read::is_synchronous;
 
@@ -94,6 +94,9 @@ async fn withhold_unconfirmed(context: &Context, outcomes: &mut [log::PublishOut
     let published = Vec::from_iter(outcomes.iter().filter(|it| it.published).map(|it| it.upload_id));
     let query = move |tables: &Connection| -> Result<BTreeSet<u64>, ApplyError> {
         let mut synchronous = BTreeSet::new();
+        if !policy::any_synchronous(tables)? {
+            return Ok(synchronous);
+        }
         for id in published {
             if is_synchronous(tables, UploadId::new(id))? {
                 synchronous.insert(id);
