@@ -217,12 +217,17 @@ impl Report {
     }
 
     /// The named site that the supernode `member` fails with.
-    pub fn site_of_supernode(&self, member: &Member) -> Option<&str> {
+    pub fn site_of_supernode<'a>(&'a self, member: &'a Member) -> Option<&'a str> {
+        let names_cluster = self.clusters.iter().any(|cluster| cluster.site.is_empty() && cluster.name == member.site);
+        if !member.site.is_empty() && !names_cluster {
+            return Some(&member.site);
+        }
         let mut sites = self.failure_domains.iter().filter(|domain| domain.kind == DomainKind::Site);
         sites.find(|site| site.supernodes.contains(&member.name)).map(|site| site.name.as_str())
     }
 
-    /// The silent sites, and the silent clusters outside them. Empty unless some other cluster reports.
+    /// The silent sites that have clusters, and the silent clusters outside them. Empty unless some other
+    /// cluster reports.
     pub(crate) fn outages(&self) -> Vec<&FailureDomain> {
         let domains = || self.failure_domains.iter();
         if !domains().any(|domain| domain.kind == DomainKind::Cluster && !domain.silent) {
@@ -231,7 +236,8 @@ impl Report {
         let is_in_silent_site = |cluster: &FailureDomain| {
             domains().any(|it| it.kind == DomainKind::Site && it.silent && it.clusters.contains(&cluster.name))
         };
-        domains().filter(|it| it.silent && (it.kind == DomainKind::Site || !is_in_silent_site(it))).collect()
+        let silent = domains().filter(|it| it.silent && !it.clusters.is_empty());
+        silent.filter(|it| it.kind == DomainKind::Site || !is_in_silent_site(it)).collect()
     }
 
     /// All clusters, except those that are silent while another one reports.

@@ -4,19 +4,15 @@
 //! The files are counted from the tables, so a new leader knows them without any report from a cluster that is down.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use common::ids::ClusterId;
 use common::site;
 use common::spread::find_critical;
 use proto::names::v1::{self as wire, DomainKind, GroupMember, MemberState};
 
-use crate::context::memory::cluster_reports::ReportView;
+use crate::context::memory::cluster_reports::{REPORT_AGE_MAX, ReportView};
 use crate::model::clusters::cluster::{Cluster, ClusterNumber};
 use crate::model::clusters::holders::Holdings;
-
-/// A cluster whose last report is older than this is silent. Clients apply the same limit.
-const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// A cluster as the leader sees it.
 struct ClusterView<'a> {
@@ -98,7 +94,7 @@ impl Layout<'_> {
             clusters: inside.iter().map(|cluster| cluster.row.name.clone()).collect(),
             supernodes: own.iter().map(|member| member.name.clone()).collect(),
             voters: own.iter().filter(|member| member.voter).count() as u32,
-            silent: !inside.is_empty() && inside.iter().all(|cluster| cluster.is_silent) && !has_running_supernode,
+            silent: inside.iter().all(|cluster| cluster.is_silent) && !has_running_supernode,
             shares_machines,
             keeps_quorum: !shares_machines && remaining_votes * 2 > self.voters().count(),
             redundant: sole_content

@@ -174,3 +174,23 @@ fn installation_is_unavailable_if_no_cluster_reports() {
     report.failure_domains.iter_mut().for_each(|domain| domain.silent = true);
     assert_eq!(report.assess().0, Health::Unavailable);
 }
+
+#[test]
+fn silent_third_voter_is_no_outage_of_clusters() {
+    let mut report = two_sites();
+    report.names.members[2].replication = Replication::Silent;
+    let geneva = domain(DomainKind::Site, "geneva", "", "x-supernode-1");
+    report.failure_domains.push(FailureDomain { clusters: Vec::new(), silent: true, ..geneva });
+    assert_one_problem(&report, Health::Degraded, "machine x does not answer");
+}
+
+#[test]
+fn sites_of_supernodes_are_known_without_a_leader() {
+    let mut report = two_sites();
+    report.failure_domains.clear();
+    report.clusters[1].site.clear();
+    report.names.members[0].site = "paris".into();
+    report.names.members[1].site = "beta".into();
+    let sites = Vec::from_iter(report.names.members.iter().map(|member| report.site_of_supernode(member)));
+    assert_eq!(sites, [Some("paris"), None, None]);
+}

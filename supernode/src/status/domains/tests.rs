@@ -125,3 +125,12 @@ fn other_users_learn_only_whether_an_outage_makes_files_unreadable() {
     assert!(described.domains.iter().all(|domain| domain.sole_content.is_none()));
     assert_eq!(Vec::from_iter(described.domains.iter().map(|domain| domain.redundant)), [None, Some(false), None]);
 }
+
+#[test]
+fn site_without_clusters_is_silent_with_its_supernodes() {
+    let mut installation = Installation::new(["paris", "paris", "lyon"], ["a", "c", "x"]);
+    installation.supernodes[2].site = "geneva".into();
+    assert!(!installation.domain("geneva", &[]).silent);
+    installation.supernodes[2].state = MemberState::Silent.into();
+    assert!(installation.domain("geneva", &[]).silent);
+}
