@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 use common::{address, human};
 
 use super::machines::answers;
-use super::{CHECK_CLUSTER, Health, Problem};
-use crate::names::{DomainKind, FailureDomain, Report};
+use super::{CHECK_CLUSTER, Health, Problem, voters};
+use crate::names::{ClusterState, DomainKind, FailureDomain, Report};
+use crate::status::QuorumDependency;
 
 const SPREAD_VOTERS: &str = "spread the voters over three sites: see \"What may fail\" in \
                              docs/operate/nodes-and-disks.md";
@@ -17,12 +18,27 @@ const SPREAD_VOTERS: &str = "spread the voters over three sites: see \"What may 
 impl Report {
     /// The problem that buckets are replicated, but unreadable without one site, cluster or zone that has most votes.
     ///
-    /// It leaves the health unchanged, because only an operator can end it, and scripts wait for `healthy`.
+    /// If only an operator can end it, it leaves the health unchanged, because scripts wait for `healthy`.
     pub fn quorum_risk(&self) -> Option<Problem> {
-        self.replication.as_ref().filter(|status| status.replicated_buckets > 0)?;
+        let place = format!(" {}: ", self.risky_dependency()?.name);
+        // If the present members allow a better spread, the problem of the voters has the remedy.
+        if let Some(avoidable) = voters::check_supernodes(self).filter(|problem| problem.text.contains(&place)) {
+            return Some(avoidable);
+        }
         let cause = describe_quorum_dependency(self)?;
         let text = format!("{cause}, so even replicated buckets are unreadable without it: {}", advise_voters(self));
         Some(Problem::new(Health::Healthy, text.replace(char::is_control, " "), SPREAD_VOTERS))
+    }
+
+    /// The subject of [`Report::quorum_risk`], for example `site paris`.
+    pub fn single_point_of_failure(&self) -> Option<String> {
+        let dependency = self.risky_dependency()?;
+        Some(format!("{} {}", dependency.kind, dependency.name).replace(char::is_control, " "))
+    }
+
+    fn risky_dependency(&self) -> Option<&QuorumDependency> {
+        self.replication.as_ref().filter(|status| status.replicated_buckets > 0)?;
+        self.quorum_dependency.as_ref()
     }
 }
 
@@ -50,8 +66,16 @@ pub(super) fn advise_voters(report: &Report) -> String {
         true => "and set its `supernode.site`".to_owned(),
         false => format!("with `dbfs invite --roles supernode{place}`"),
     };
+    // The votes spread over sites, and not over the clusters of one site.
+    let is_inside_site = report.quorum_dependency.as_ref().is_some_and(|dependency| {
+        let has_site = |cluster: &ClusterState| cluster.name == dependency.name && !cluster.site.is_empty();
+        kind == DomainKind::Cluster && report.clusters.iter().any(has_site)
+    });
     match without_supernode {
         _ if kind == DomainKind::Zone => format!("add a supernode in a third zone {}", how("")),
+        _ if places >= 3 && is_inside_site => {
+            "give a supernode elsewhere a vote with `dbfs cluster add-voter supernodes NAME`".to_owned()
+        }
         _ if places >= 3 => {
             "wait for the votes to move, or check `supernode.voters` and any `dbfs cluster remove-voter`".to_owned()
         }
@@ -90,7 +114,7 @@ pub(super) fn describe_sole_content(domain: &FailureDomain) -> Option<String> {
     (!parts.is_empty()).then(|| parts.join(" and "))
 }
 
-/// Puts the outages first, and removes the problems that they explain.
+/// Puts the outages and the risk to the quorum first, and removes the problems that they explain.
 pub(super) fn check(report: &Report, found: &mut Vec<Problem>) {
     let mut outages = Vec::new();
     for domain in report.outages() {
@@ -98,8 +122,9 @@ pub(super) fn check(report: &Report, found: &mut Vec<Problem>) {
         found.retain(|problem| !subjects.iter().any(|subject| problem.text.starts_with(subject)));
         outages.push(describe_outage(report, domain));
     }
-    found.splice(..0, outages);
-    found.extend(report.quorum_risk());
+    let risk = report.quorum_risk();
+    found.retain(|problem| Some(problem) != risk.as_ref());
+    found.splice(..0, outages.into_iter().chain(risk));
 }
 
 /// The beginnings of the problems that the outage of `domain` explains.
@@ -136,11 +161,11 @@ fn describe_outage(report: &Report, domain: &FailureDomain) -> Problem {
         (None, None) => (Health::Unavailable, "it is not known yet whether its files have other copies".to_owned()),
     };
     let writes = if report.has_synchronous_buckets { "; synchronous buckets that need it refuse writes" } else { "" };
-    let retire = Vec::from_iter(domain.clusters.iter().map(|name| format!("`dbfs cluster retire {name}`")));
+    let option = if domain.kind == DomainKind::Site { "--site " } else { "" };
     let text = format!(
-        "{}: {effect}{writes}; start or reconnect it, or if it is lost, run {}",
+        "{}: {effect}{writes}; start or reconnect it, or if it is lost, run `dbfs cluster retire {option}{}`",
         describe_silence(report, domain),
-        retire.join(" and ")
+        domain.name
     );
     Problem::new(health, text.replace(char::is_control, " "), CHECK_CLUSTER)
 }

@@ -11,8 +11,7 @@ use crate::model::REPORT_AGE_MAX;
 use crate::names::{ClusterState, Member, NodeState, Replication, Report, Safety, VotePolicy};
 
 pub(super) fn check(report: &Report, found: &mut Vec<Problem>) {
-    let names = &report.names;
-    found.extend(Electorate::of_supernodes(report).check_spread("the supernodes", names.voters_wanted));
+    found.extend(check_supernodes(report));
     let is_recent = |cluster: &&ClusterState| cluster.report_age.is_some_and(|age| age <= REPORT_AGE_MAX);
     for cluster in report.clusters.iter().filter(is_recent) {
         let safety = report.safety_of(&cluster.name);
@@ -28,6 +27,10 @@ pub(super) fn check(report: &Report, found: &mut Vec<Problem>) {
             });
         }
     }
+}
+
+pub(super) fn check_supernodes(report: &Report) -> Option<Problem> {
+    Electorate::of_supernodes(report).check_spread("the supernodes", report.names.voters_wanted)
 }
 
 /// The voters of a group, and the members that could vote.

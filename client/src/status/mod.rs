@@ -11,6 +11,7 @@ mod servers;
 pub(crate) mod shard_spread;
 mod space;
 
+pub(crate) use domains::QuorumDependency;
 pub use domains::{DomainKind, FailureDomain};
 pub use links::{BrokenLink, LinkPort, ProcessKind};
 pub use report::{PatchStatus, Report, Safety, SnapshotStatus};

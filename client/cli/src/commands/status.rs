@@ -160,7 +160,8 @@ pub(crate) fn summarize_contents(installation: &Report) -> String {
 fn lines(console: &Console, report: &Report, expiring: &[String]) -> Vec<String> {
     let (health, problems) = report.assess();
     let health = console.paint_out(colour(health), &human::word(&health));
-    let mut lines = vec![format!("{health}  {}", summarize_contents(report))];
+    let risk = report.single_point_of_failure().map(|domain| format!(" ({domain} is a single point of failure)"));
+    let mut lines = vec![format!("{health}{}  {}", risk.unwrap_or_default(), summarize_contents(report))];
     lines.extend(problems.iter().chain(expiring).map(|problem| format!("  - {problem}")));
     if report.buckets_with_one_copy > 0 {
         let buckets = human::count(report.buckets_with_one_copy, "bucket");

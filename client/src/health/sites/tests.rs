@@ -5,7 +5,7 @@ use proto::names::v1 as wire;
 use super::*;
 use crate::health::MayFail;
 use crate::health::machines::tests::{assert_one_problem, report};
-use crate::names::{ClusterState, GatewayState, NodeState, Replication};
+use crate::names::{GatewayState, Member, NodeState, Replication};
 
 /// Cluster alpha on the machines a, b and c in paris, and beta on d, e and f in lyon. The supernodes run on a, d and x.
 /// One bucket is replicated, and every file has both copies.
@@ -131,6 +131,7 @@ fn site_with_most_votes_is_a_problem_only_if_buckets_are_replicated() {
     let kind = wire::DomainKind::Site.into();
     report.quorum_dependency = Some(wire::QuorumDependency { kind, name: "lyon".into(), voters: 2 }.into());
     assert_one_problem(&report, Health::Healthy, "needs site lyon (2 of 3 voters)");
+    assert_eq!(report.single_point_of_failure().unwrap(), "site lyon");
     assert_line(&report, MayFail::Machine, "third voter outside both sites with `dbfs invite --roles supernode`");
 
     let moved = report.failure_domains[1].supernodes.remove(0);
@@ -138,13 +139,30 @@ fn site_with_most_votes_is_a_problem_only_if_buckets_are_replicated() {
     assert_one_problem(&report, Health::Healthy, "`dbfs invite --roles supernode --site paris`");
     report.replication.as_mut().unwrap().replicated_buckets = 0;
     assert_eq!(report.problems(), []);
+    assert_eq!(report.single_point_of_failure(), None);
+}
+
+#[test]
+fn majority_that_the_supernodes_will_correct_is_one_problem() {
+    let mut report = two_sites();
+    let members = &mut report.names.members;
+    let learner = Member { name: "y".into(), host: "y".into(), zone: "y".into(), voter: false, ..members[0].clone() };
+    members.push(learner);
+    for (member, site) in members.iter_mut().zip(["paris", "lyon", "lyon", "geneva"]) {
+        member.site = site.into();
+    }
+    let kind = wire::DomainKind::Site.into();
+    report.quorum_dependency = Some(wire::QuorumDependency { kind, name: "lyon".into(), voters: 2 }.into());
+    assert_one_problem(&report, Health::Degraded, "are in site lyon");
+    assert_eq!(report.quorum_risk(), report.problems().pop());
 }
 
 #[test]
 fn silent_site_is_one_problem_whose_health_follows_its_content() {
     let mut report = cut_off_lyon();
     report.has_synchronous_buckets = true;
-    for words in ["site lyon (cluster beta, 1 silent supernode)", "refuse writes", "`dbfs cluster retire beta`"] {
+    for words in ["site lyon (cluster beta, 1 silent supernode)", "refuse writes", "`dbfs cluster retire --site lyon`"]
+    {
         assert_one_problem(&report, Health::Degraded, words);
     }
     assert_line(&report, MayFail::Nothing, "cluster beta is unknown");
