@@ -16,7 +16,8 @@ pub struct StatusDocument {
     /// `zone`, `cluster` or `site`.
     #[schema(value_type = String)]
     may_fail: MayFail,
-    /// The same in words, with the reason and advice. The wording may change.
+    /// The same in words, with the reason and advice. While recent files are being copied, it may name a larger failure
+    /// with a reservation. The wording may change.
     may_fail_text: String,
     /// One sentence per problem.
     problems: Vec<String>,

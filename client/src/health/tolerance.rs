@@ -46,6 +46,9 @@ pub enum MayFail {
 pub struct FaultTolerance {
     /// The largest failure.
     pub may_fail: MayFail,
+    /// The larger failure that is survived once the copies in progress have arrived, if they are recent. The text and
+    /// the reason then describe that failure with a reservation, so that they are stable during asynchronous writes.
+    pub once_copied: Option<MayFail>,
     /// Why no larger failure is survived, and any reservations; may be empty.
     pub reason: String,
     /// The hardware to add or the command to run; may be empty.
@@ -54,7 +57,7 @@ pub struct FaultTolerance {
 
 impl fmt::Display for FaultTolerance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self.may_fail {
+        f.write_str(match self.once_copied.unwrap_or(self.may_fail) {
             MayFail::Nothing => "nothing",
             MayFail::Process => "any one process",
             MayFail::Disk => "any one disk",
@@ -86,7 +89,8 @@ fn within_clusters(report: &Report) -> FaultTolerance {
     if may_fail > MayFail::Nothing && !shows_disks(report) {
         reasons.push("only an administrator's status considers disks, stores and all buckets".to_owned());
     }
-    FaultTolerance { may_fail, reason: reasons.join("; ").replace(char::is_control, " "), advice: advise(report) }
+    let reason = reasons.join("; ").replace(char::is_control, " ");
+    FaultTolerance { may_fail, once_copied: None, reason, advice: advise(report) }
 }
 
 fn advise(report: &Report) -> String {

@@ -212,3 +212,29 @@ fn sites_of_supernodes_are_known_without_a_leader() {
     let sites = Vec::from_iter(report.names.members.iter().map(|member| report.site_of_supernode(member)));
     assert_eq!(sites, [Some("paris"), None, None]);
 }
+
+#[test]
+fn recent_copies_in_progress_are_a_reservation_in_the_text() {
+    let copying = |files, age_seconds: u64| {
+        let mut report = two_sites();
+        store_only_in_lyon(&mut report, wire::SoleContent { files: 3, replicated_files: 3, stores: 0 });
+        let route =
+            wire::ReplicationRoute { source: "beta".into(), target: "alpha".into(), files, ..Default::default() };
+        let status = wire::ReplicationStatus {
+            replicated_buckets: 1,
+            files_behind: files,
+            oldest_age_millis: Some(age_seconds * 1000),
+            routes: vec![route],
+            ..Default::default()
+        };
+        report.replication = Some(status.into());
+        report
+    };
+    let line = "any one site; every file has a copy in another site, except for 3 files still being copied";
+    assert_line(&copying(3, 2), MayFail::Machine, line);
+    assert_line(&copying(3, 100), MayFail::Machine, "any one machine");
+    assert_line(&copying(2, 2), MayFail::Machine, "any one machine");
+    let mut unreplicated = copying(4, 2);
+    store_only_in_lyon(&mut unreplicated, wire::SoleContent { files: 4, replicated_files: 3, stores: 0 });
+    assert_line(&unreplicated, MayFail::Machine, "any one machine");
+}

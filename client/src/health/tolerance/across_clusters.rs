@@ -1,9 +1,16 @@
 //! Finds whether a whole cluster or site may fail: the supernodes keep their quorum, and every file stays readable in
 //! another cluster. As in the parent module, the result is a lower bound.
 
+use std::time::Duration;
+
+use common::human;
+
 use super::{FaultTolerance, MayFail, Scenario, within_clusters};
 use crate::health::sites::{advise_voters, clusters, describe_quorum_dependency, describe_sole_content, sites};
 use crate::names::{ClusterState, DomainKind, FailureDomain, Member, NodeState, Report};
+
+/// Copies that have waited for longer are behind, and not merely in progress.
+const COPY_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// Why a failure may do harm.
 struct Obstacle {
@@ -21,12 +28,47 @@ impl Obstacle {
 impl Report {
     /// The largest single failure after which every file is readable and every remaining Raft group has a quorum.
     pub fn fault_tolerance(&self) -> FaultTolerance {
-        extend(self, within_clusters(self))
+        let within = within_clusters(self);
+        let exact = extend(self, within.clone(), "");
+        let Some(copied) = finish_recent_copies(self) else { return exact };
+        let once_copied = extend(&copied, within.clone(), "").may_fail;
+        if once_copied <= exact.may_fail {
+            return exact;
+        }
+        let domains = if once_copied == MayFail::Site { sites(self) } else { clusters(self) };
+        let files: u64 = domains.iter().filter_map(|domain| domain.sole_replicated_files).sum();
+        let reservation = format!(", except for {} still being copied", human::count(files, "file"));
+        let reserved = extend(&copied, within, &reservation);
+        FaultTolerance { may_fail: exact.may_fail, once_copied: Some(once_copied), ..reserved }
     }
 }
 
-/// Extends `within`, which is the failure that every cluster survives by itself.
-fn extend(report: &Report, within: FaultTolerance) -> FaultTolerance {
+/// The report as it will be once the copies in progress have arrived. `None` if there are none, or if one is late.
+fn finish_recent_copies(report: &Report) -> Option<Report> {
+    let replication = report.replication.as_ref().filter(|it| it.buckets_in_one_site.is_empty())?;
+    replication.oldest_age.filter(|age| *age <= COPY_AGE_MAX)?;
+    let mut copied = report.clone();
+    for domain in &mut copied.failure_domains {
+        let leaving = replication.routes.iter().filter(|route| {
+            domain.clusters.contains(&route.source)
+                && route.target.as_ref().is_some_and(|target| !domain.clusters.contains(target))
+        });
+        let in_progress: u64 = leaving.map(|route| route.files).sum();
+        if domain.stores == Some(0)
+            && domain.sole_files == domain.sole_replicated_files
+            && domain.sole_files.is_some_and(|files| files <= in_progress)
+        {
+            domain.redundant = Some(true);
+            domain.sole_files = Some(0);
+            domain.sole_replicated_files = Some(0);
+        }
+    }
+    Some(copied)
+}
+
+/// Extends `within`, which is the failure that every cluster survives by itself. `reservation` follows the claim that
+/// every file has another copy.
+fn extend(report: &Report, within: FaultTolerance, reservation: &str) -> FaultTolerance {
     let clusters = clusters(report);
     if clusters.len() < 2 || Scenario::new(report, MayFail::Machine).check_reports().is_err() {
         return within;
@@ -42,7 +84,8 @@ fn extend(report: &Report, within: FaultTolerance) -> FaultTolerance {
     of_sites.extend(find_supernode_without_site(report, &sites));
     let claim = |may_fail, reason: &str, advice: &str| {
         let zones = if within.may_fail == MayFail::Zone { "; any one zone may fail too" } else { "" };
-        FaultTolerance { may_fail, reason: format!("{reason}{zones}"), advice: advice.to_owned() }
+        let reason = format!("{reason}{reservation}{zones}");
+        FaultTolerance { may_fail, once_copied: None, reason, advice: advice.to_owned() }
     };
     let of_any_cluster = |advice| claim(MayFail::Cluster, "every file has a copy in another cluster", advice);
     if !has_names {
@@ -67,7 +110,7 @@ fn explain(tolerance: FaultTolerance, extent: &str, obstacles: Vec<Obstacle>) ->
     advice.extend(obstacles.into_iter().map(|obstacle| obstacle.advice));
     advice.retain(|part| !part.is_empty());
     let join = |parts: Vec<String>| parts.join("; ").replace(char::is_control, " ");
-    FaultTolerance { may_fail: tolerance.may_fail, reason: join(reason), advice: join(advice) }
+    FaultTolerance { may_fail: tolerance.may_fail, once_copied: None, reason: join(reason), advice: join(advice) }
 }
 
 /// Empty if any one of `domains` may fail.

@@ -40,6 +40,10 @@ use crate::tiers::tier_status;
 
 struct StatusRows {
     clusters: Vec<Cluster>,
+    /// Read together with `replication`, because clients compare the counts of the two.
+    holdings: Holdings,
+    /// False unless the caller is an administrator.
+    has_synchronous_buckets: bool,
     /// The whole installation's totals if the caller is an administrator, otherwise the caller's own totals.
     total: Total,
     /// The number of open uploads; `None` if the caller is not an administrator.
@@ -61,6 +65,12 @@ struct StatusRows {
     space: Option<view::Rows>,
 }
 
+impl StatusRows {
+    const fn is_admin(&self) -> bool {
+        self.uploads_open.is_some()
+    }
+}
+
 pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::StatusReply, RpcError> {
     let context = &call.context;
     let session = LoginSession::authenticate(&call).await?;
@@ -74,7 +84,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
     }
     let wall_millis = context.clock.wall().as_millis();
     let facts = call.scan_local(move |tables| read_status_rows(tables, session, wall_millis)).await??;
-    let is_admin = facts.uploads_open.is_some();
+    let is_admin = facts.is_admin();
     let mut reports = context.reports.all(context.policy());
     let clusters = facts.clusters.iter().filter(|cluster| !cluster.retired).map(|cluster| {
         let erasure = facts.erasure.and_then(|policies| policies.status(reports.get(&cluster.id)));
@@ -92,6 +102,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
     let uploads_open = facts.uploads_open.map_or(0, |recorded| recorded + unrecorded());
     let requests_queued = if is_admin { count_queued_requests(context) } else { 0 };
     let names = group_status(context);
+    let failure_domains = describe_domains(context, &facts, &names);
     Ok(wire::StatusReply {
         backup: if is_admin { Some(context.backup_status().await?) } else { None },
         stranded_stores: if is_admin { stranded::all(context).await? } else { Vec::new() },
@@ -102,7 +113,7 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         refused_writes: view::refused_writes(context, session).await?,
         patches: facts.patches.map(|status| wire::PatchStatus { bytes_max: context.patch_bytes_max(), ..status }),
         stuck_folds: if is_admin { find_stuck_folds(context).await? } else { Vec::new() },
-        failure_domains: describe_domains(context, &names, is_admin).await?,
+        failure_domains,
         broken_links: broken_links::collect(context, &names, is_admin),
         names: Some(names),
         clusters,
@@ -173,22 +184,14 @@ fn count_queued_requests(context: &Context) -> u64 {
 }
 
 /// `None` without a leader, because only the leader knows which clusters and supernodes answer.
-async fn describe_domains(
-    context: &Context,
-    names: &wire::GroupStatus,
-    is_admin: bool,
-) -> Result<Option<wire::FailureDomains>, RpcError> {
-    if names.leader_node_id.is_none() {
-        return Ok(None);
-    }
-    let holdings = context.read_local(|tables| Ok(Holdings::read(tables)?)).await?;
-    let mut described = domains::describe(&holdings, &context.reports.all(context.policy()), &names.members);
-    if is_admin {
-        described.has_synchronous_buckets = context.scan_local(|tables| Ok(policy::any_synchronous(tables)?)).await?;
-    } else {
+fn describe_domains(context: &Context, facts: &StatusRows, names: &wire::GroupStatus) -> Option<wire::FailureDomains> {
+    names.leader_node_id?;
+    let mut described = domains::describe(&facts.holdings, &context.reports.all(context.policy()), &names.members);
+    described.has_synchronous_buckets = facts.has_synchronous_buckets;
+    if !facts.is_admin() {
         domains::hide_usage(&mut described);
     }
-    Ok(Some(described))
+    Some(described)
 }
 
 async fn find_stuck_folds(context: &Context) -> Result<Vec<wire::StuckFold>, RpcError> {
@@ -199,10 +202,13 @@ async fn find_stuck_folds(context: &Context) -> Result<Vec<wire::StuckFold>, Rpc
 fn read_status_rows(tables: &Connection, session: LoginSession, wall_millis: u64) -> Result<StatusRows, ApplyError> {
     let (user, caller) = session.user(tables)?;
     let clusters = cluster::all(tables)?;
+    let holdings = Holdings::read(tables)?;
     let space = view::Rows::read(tables, caller)?;
     if check(caller, Action::Administer("see the usage of other users")).is_ok() {
         return Ok(StatusRows {
             clusters,
+            holdings,
+            has_synchronous_buckets: policy::any_synchronous(tables)?,
             total: installation(tables)?,
             uploads_open: Some(open_count(tables, UPLOADS_COUNTED_MAX)?),
             buckets_with_one_copy: bucket::count_with_one_copy(tables)?,
@@ -226,6 +232,8 @@ fn read_status_rows(tables: &Connection, session: LoginSession, wall_millis: u64
     }
     Ok(StatusRows {
         clusters,
+        holdings,
+        has_synchronous_buckets: false,
         total,
         uploads_open: None,
         buckets_with_one_copy,

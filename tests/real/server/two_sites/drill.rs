@@ -1,7 +1,7 @@
 //! Each site is cut off and returns, and then one is destroyed, while clients in both keep writing and reading.
 //!
 //! A violated expectation does not end the drill, which lists all of them at its end. The clients pause only while the
-//! status of a whole installation is checked, because `may fail` is lower during every asynchronous copy.
+//! status of a whole installation is checked, because `may_fail` is lower during every asynchronous copy.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicBool;
