@@ -4,6 +4,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
+use super::tolerance::within_clusters;
 use super::{Health, MayFail};
 use crate::names::Report;
 
@@ -16,8 +17,12 @@ pub struct StatusDocument {
     /// `zone`, `cluster` or `site`.
     #[schema(value_type = String)]
     may_fail: MayFail,
-    /// The same in words, with the reason and advice. While recent files are being copied, it may name a larger failure
-    /// with a reservation. The wording may change.
+    /// The largest single failure that every cluster survives by itself: `nothing`, `process`, `disk`, `machine` or
+    /// `zone`.
+    #[schema(value_type = String)]
+    may_fail_in_each_cluster: MayFail,
+    /// `may_fail` in words, with the reason and advice. While recent files are being copied, it may name a larger
+    /// failure with a reservation. The wording may change.
     may_fail_text: String,
     /// One sentence per problem.
     problems: Vec<String>,
@@ -29,7 +34,15 @@ impl From<Report> for StatusDocument {
     fn from(report: Report) -> Self {
         let (health, problems) = report.assess();
         let tolerance = report.fault_tolerance();
-        Self { health, may_fail: tolerance.may_fail, may_fail_text: tolerance.to_string(), problems, report }
+        let may_fail_in_each_cluster = within_clusters(&report).may_fail;
+        Self {
+            health,
+            may_fail: tolerance.may_fail,
+            may_fail_in_each_cluster,
+            may_fail_text: tolerance.to_string(),
+            problems,
+            report,
+        }
     }
 }
 

@@ -71,7 +71,7 @@ impl fmt::Display for FaultTolerance {
 }
 
 /// The largest single failure that every cluster survives by itself.
-fn within_clusters(report: &Report) -> FaultTolerance {
+pub(super) fn within_clusters(report: &Report) -> FaultTolerance {
     let has_zones = servers(report).any(|member| zone_of(member) != member.host);
     let extents = [MayFail::Process, MayFail::Disk, MayFail::Machine];
     let mut may_fail = MayFail::Nothing;

@@ -82,6 +82,7 @@ fn site_may_fail_only_if_all_content_has_a_copy_elsewhere() {
     let mut report = two_sites();
     assert_eq!(report.problems(), []);
     assert_eq!(report.fault_tolerance().to_string(), "any one site; every file has a copy in another site");
+    assert_eq!(report.to_json(&[])["may_fail_in_each_cluster"], "machine");
     store_only_in_lyon(&mut report, wire::SoleContent { files: 2, replicated_files: 0, stores: 1 });
     let words = "replicated buckets would stay readable, but site lyon has the only copy of 2 unreplicated files and 1";
     assert_line(&report, MayFail::Machine, words);
