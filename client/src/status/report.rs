@@ -22,7 +22,7 @@ use crate::kv::{StoreState, StoreSummary};
 use crate::losses::LossStatus;
 use crate::machines::{Machine, ServerRole};
 use crate::model::{ClusterState, GroupState, Member, REPORT_AGE_MAX};
-use crate::names::{GatewayState, GatewayStatus, Survey};
+use crate::names::{GatewayState, GatewayStatus, Replication, Survey};
 use crate::overlay::OverlayStatus;
 use crate::replication::ReplicationStatus;
 use crate::tier::TierStatus;
@@ -244,6 +244,18 @@ impl Report {
     pub fn clusters_outside_outages(&self) -> impl Iterator<Item = &ClusterState> {
         let outages = self.outages();
         self.clusters.iter().filter(move |cluster| outages.iter().all(|it| !it.clusters.contains(&cluster.name)))
+    }
+
+    /// A copy without the silent clusters and their silent supernodes, for checks that would wait for each server.
+    #[must_use]
+    pub fn without_outages(&self) -> Self {
+        let outages = self.outages();
+        let mut reachable = Self { clusters: self.clusters_outside_outages().cloned().collect(), ..self.clone() };
+        reachable.names.members.retain(|member| {
+            member.replication == Replication::UpToDate
+                || outages.iter().all(|it| !it.supernodes.contains(&member.name))
+        });
+        reachable
     }
 
     /// Drops the silent gateways of removed machines, which each supernode remembers for some more minutes.

@@ -118,6 +118,7 @@ async fn check_certificates_and_keys(
     if !has_admin_details(installation) {
         return Ok((Vec::new(), None));
     }
+    let installation = &Box::new(installation.without_outages());
     let keys = async {
         match context.console.is_json() {
             true => Ok(None),

@@ -239,3 +239,10 @@ fn recent_copies_in_progress_are_a_reservation_in_the_text() {
     store_only_in_lyon(&mut unreplicated, wire::SoleContent { files: 4, replicated_files: 3, stores: 0 });
     assert_line(&unreplicated, MayFail::Machine, "any one machine");
 }
+
+#[test]
+fn servers_of_a_silent_site_are_not_asked() {
+    let reachable = cut_off_lyon().without_outages();
+    let hosts = Vec::from_iter(crate::health::members(&reachable).map(|(member, _)| member.host.as_str()));
+    assert_eq!(hosts, ["a", "x", "a", "b", "c"]);
+}
