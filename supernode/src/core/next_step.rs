@@ -158,6 +158,9 @@ pub(crate) fn next_step<Id: Copy + Eq>(clusters: &[Candidate<'_, Id>], demand: D
         let elsewhere = eligible().filter(|one| !used.contains(one.domain));
         return copy_to(choose_target(elsewhere.collect(), &used, true, chance));
     }
+    if let Some(target) = choose_tolerant_target(clusters, &counted, wanted, chance) {
+        return NextStep::Copy { source, target };
+    }
     if holders().count() == wanted {
         return NextStep::Release(Vec::new());
     }
@@ -171,7 +174,7 @@ pub(crate) fn next_step<Id: Copy + Eq>(clusters: &[Candidate<'_, Id>], demand: D
     while kept.len() > wanted {
         let redundancy = |one: &Candidate<'_, Id>| {
             let in_domain = kept.iter().filter(|other| other.domain == one.domain).count();
-            (in_domain > 1, one.is_released_first, in_domain, one.sequence)
+            (in_domain > 1, one.is_released_first, !one.is_tolerant, in_domain, one.sequence)
         };
         let most_redundant = kept.iter().min_by_key(|one| Reverse(redundancy(one))).map(|one| one.id);
         kept.retain(|one| Some(one.id) != most_redundant);
@@ -192,13 +195,42 @@ pub(crate) fn replacement<Id: Copy + Eq>(
     kept: &[Id],
     surplus: &[Id],
 ) -> Replacement<Id> {
-    let mut intact = Vec::from_iter(clusters.iter().filter(|one| one.content == CopyState::Intact));
-    intact.sort_by_key(|one| one.sequence);
-    let oldest = Vec::from_iter(intact.iter().take(kept.len()).map(|one| one.id));
+    let oldest = oldest_intact(clusters, kept.len());
     Replacement {
         old: surplus.iter().copied().filter(|id| oldest.contains(id)).collect(),
         new: kept.iter().copied().filter(|id| !oldest.contains(id)).collect(),
     }
+}
+
+fn oldest_intact<Id: Copy>(clusters: &[Candidate<'_, Id>], count: usize) -> Vec<Id> {
+    let mut intact = Vec::from_iter(clusters.iter().filter(|one| one.content == CopyState::Intact));
+    intact.sort_by_key(|one| one.sequence);
+    intact.iter().take(count).map(|one| one.id).collect()
+}
+
+/// An available cluster whose copy can replace a new one among the `counted` that is not tolerant.
+fn choose_tolerant_target<Id: Copy + Eq>(
+    clusters: &[Candidate<'_, Id>],
+    counted: &[&Candidate<'_, Id>],
+    wanted: usize,
+    chance: u64,
+) -> Option<Id> {
+    if counted.iter().all(|one| one.is_tolerant) {
+        return None;
+    }
+    let oldest = oldest_intact(clusters, wanted);
+    let (staying, weak): (Vec<&Candidate<'_, Id>>, Vec<_>) =
+        counted.iter().copied().partition(|one| one.is_tolerant || oldest.contains(&one.id));
+    if staying.len() >= wanted {
+        return None;
+    }
+    let used = domains(staying.into_iter());
+    let vacated = domains(weak.into_iter());
+    let eligible = clusters.iter().filter(|one| {
+        let keeps_domains = !used.contains(one.domain) || vacated.contains(one.domain);
+        one.may_keep_copy() && !one.counts_as_copy() && one.is_tolerant && one.weight > 0 && keeps_domains
+    });
+    choose_target(eligible.collect(), &used, false, chance)
 }
 
 /// Prefers a domain that is not `used` if the caller `insists`, then a tolerant cluster, then an available one, then a

@@ -101,6 +101,18 @@ fn move_waits_for_a_tolerant_cluster_and_compares_the_new_copy_with_the_old() {
     assert!(replacement(&clusters, &[1], &[3]).old.is_empty());
 }
 
+#[test]
+fn only_a_new_copy_in_a_small_cluster_is_replaced_and_no_site_is_lost() {
+    let small = |id, domain| Candidate { is_tolerant: false, sequence: u64::from(id), ..cluster(id, domain, Intact) };
+    let leaving = Candidate { draining: true, sequence: 1, ..cluster(1, "west", Intact) };
+    let mut clusters = [leaving, small(2, "east"), small(3, "west"), cluster(4, "east", Absent)];
+    assert_eq!(next_step(&clusters, spanning(2, 2), 0), NextStep::Release(vec![1]));
+    clusters[3].domain = "west";
+    assert_eq!(target(next_step(&clusters, spanning(2, 2), 0)), Some(4));
+    clusters[3] = Candidate { sequence: 4, ..cluster(4, "west", Intact) };
+    assert_eq!(next_step(&clusters, spanning(2, 2), 0), NextStep::Release(vec![1, 3]));
+}
+
 fn random_cluster(random: &Random, id: u8) -> Candidate<'static, u8> {
     let is_rare = || random.below(5) == 0;
     let domain = ["east", "west", "north"][random.below(3) as usize];

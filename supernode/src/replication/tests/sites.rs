@@ -38,6 +38,12 @@ impl World {
         self.group.run(Command::PlanCopies(command)).unwrap();
     }
 
+    /// The cluster reports that it has this many nodes, each on its own host.
+    fn set_hosts(&mut self, at: usize, hosts: u32) {
+        let layout = Some(log::ClusterLayout { nodes: hosts, hosts, zones: 1 });
+        self.observe(at, log::ClusterCondition { reports: true, weight: 1, layout, ..Default::default() });
+    }
+
     fn store(&mut self, at: usize, path: &str) -> u64 {
         let upload = self.upload(at, path).unwrap();
         assert_eq!(self.publish(&upload), "ok");
@@ -108,6 +114,30 @@ fn old_copy_stays_until_its_replacement_is_as_tolerant() {
     world.verify(None);
     assert_eq!(world.clusters_of(version), [number(2)]);
     assert_eq!(world.overview().files_weaker(), 0);
+}
+
+#[test]
+fn move_to_a_small_cluster_continues_when_a_larger_one_is_added() {
+    let mut world = World::new(TestGroup::new(), 2);
+    world.set_hosts(0, 3);
+    world.set_hosts(1, 1);
+    let version = world.store(0, "/ada/file");
+    assert_eq!(world.change(Change::Drain("alpha".into())), "ok");
+    world.finish_scan();
+    let copy = world.copy(1).remove(0);
+    assert_eq!(world.publish(&copy), "ok");
+    let weaker = log::CopyVerdict { version, lowers_tolerance: true, ..Default::default() };
+    world.plan(log::PlanCopies { verdicts: vec![weaker], ..Default::default() });
+    assert_eq!(world.overview().files_weaker(), 1);
+
+    world.group.register(NAMES[2], IDS[2]).unwrap();
+    world.set_hosts(2, 3);
+    world.copy_everywhere();
+    assert_eq!(world.clusters_of(version), [0, 1, 2].map(number));
+    world.verify(None);
+    assert_eq!(world.clusters_of(version), [number(2)]);
+    assert_eq!(["backlog", "departures"].map(|table| world.group.count(table)), [0, 0]);
+    world.check();
 }
 
 #[test]
