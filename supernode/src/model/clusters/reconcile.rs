@@ -294,9 +294,12 @@ impl<'a> Reconciler<'a> {
         let candidates = self.clusters.iter().map(|one| self.candidate(&case, one));
         let mut candidates =
             Vec::from_iter(candidates.map(|one| Candidate { has_sibling: has_sibling(one.id), ..one }));
-        self.mark_tolerant(&case, &mut candidates)?;
-        let seed = siblings.as_ref().map_or_else(|| placement_seed(id, failures), |it| placement_seed(it.object, 0));
         let demand = self.demand(&case)?;
+        // Neither a missing copy nor a publication waits for a tolerant cluster.
+        if !is_held && has_enough_copies(&candidates, demand.clusters) {
+            self.mark_tolerant(&case, &mut candidates)?;
+        }
+        let seed = siblings.as_ref().map_or_else(|| placement_seed(id, failures), |it| placement_seed(it.object, 0));
         let mut step = match next_step(&candidates, demand, seed) {
             NextStep::Release(surplus) if surplus.is_empty() => NextStep::Release(surplus),
             NextStep::Release(_) if !safeguard::allows(self.tables, Target::SurplusCopy)? => NextStep::KeepSurplus,

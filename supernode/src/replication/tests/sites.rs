@@ -140,6 +140,25 @@ fn move_to_a_small_cluster_continues_when_a_larger_one_is_added() {
     world.check();
 }
 
+/// Alpha has the returned file. Beta is small, and gamma is large but silent.
+fn file_beside_a_silent_large_cluster(world: &mut World) -> u64 {
+    for (at, hosts) in [3, 1, 3].into_iter().enumerate() {
+        world.set_hosts(at, hosts);
+    }
+    world.report(2, false, Vec::new());
+    world.store(0, "/ada/file")
+}
+
+#[test]
+fn missing_copy_does_not_wait_for_a_large_cluster() {
+    let mut world = World::new(TestGroup::new(), 3);
+    let version = file_beside_a_silent_large_cluster(&mut world);
+    world.set_policy(2, false);
+    world.set_place(&["beta", "gamma"]);
+    world.copy_everywhere();
+    assert_eq!(world.clusters_of(version), [0, 1].map(number));
+}
+
 #[test]
 fn file_in_a_tier_stays_outside_the_place() {
     let mut world = two_sites();
