@@ -309,8 +309,13 @@ impl Update {
             tier_table::set_policy(tables, id, new.map(|policy| Policy { bucket: id, ..policy }))?;
         }
         let Some(new) = self.settings else { return Ok(()) };
-        if new.settings.0.object_lock.is_some() && settings::of_bucket(tables, id)?.object_lock.is_none() {
+        let old = settings::of_bucket(tables, id)?;
+        if new.settings.0.object_lock.is_some() && old.object_lock.is_none() {
             intermediate::keep_locked(tables, id)?;
+        }
+        // The acceptance decides which clusters can be the target of a move.
+        if new.settings.0.accept_lower_tolerance != old.accept_lower_tolerance && spread::is_enforced(tables)? {
+            scan::restart_backlog(tables)?;
         }
         let notifications = new.rules.0.notifications.clone();
         settings::store(tables, Configuration { bucket: id, ..new })?;

@@ -160,6 +160,19 @@ fn missing_copy_does_not_wait_for_a_large_cluster() {
 }
 
 #[test]
+fn accepting_a_lower_tolerance_ends_the_wait_for_a_large_cluster() {
+    let mut world = World::new(TestGroup::new(), 3);
+    let version = file_beside_a_silent_large_cluster(&mut world);
+    assert_eq!(world.change(Change::Drain("alpha".into())), "ok");
+    world.copy_everywhere();
+    assert_eq!(world.clusters_of(version), [number(0)]);
+    world.group.set_bucket(only!(accept_lower_tolerance: true));
+    world.copy_everywhere();
+    world.verify(None);
+    assert_eq!(world.clusters_of(version), [number(1)]);
+}
+
+#[test]
 fn file_in_a_tier_stays_outside_the_place() {
     let mut world = two_sites();
     let [cold, warm] = ["/ada/cold", "/ada/warm"].map(|path| world.store(0, path));
