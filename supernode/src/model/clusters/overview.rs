@@ -144,6 +144,12 @@ impl Overview {
         self.departing(|total| total.weaker).files
     }
 
+    /// The files in draining clusters whose next copy no cluster may take.
+    pub(crate) fn files_without_drain_target(&self) -> u64 {
+        let without_target = self.with_need(TaskKind::Copy).filter(|total| total.target == ClusterNumber::NONE);
+        without_target.map(|total| total.draining).sum()
+    }
+
     /// The sum of the departures that `matches`.
     pub(crate) fn departing(&self, matches: impl Fn(&departure::Total) -> bool) -> Amount {
         let totals = || self.departures.iter().filter(|total| matches(total));

@@ -147,6 +147,13 @@ fn move_problems(context: &Context, overview: &Overview) -> Vec<String> {
             problems.push(format!("the move of {} waits: {why}", human::count(route.files, "file")));
         }
     }
+    if overview.files_without_drain_target() > 0 {
+        problems.push(format!(
+            "the drain of {} waits, because too few clusters or sites would remain: add a cluster, or say where the \
+             files belong with `dbfs bucket set NAME --clusters N --place PLACE`",
+            human::count(overview.files_without_drain_target(), "file")
+        ));
+    }
     if overview.files_weaker() > 0 {
         problems.push(format!(
             "the old copy of {} stays, because the new one survives fewer failures of nodes, hosts or zones: wait for \

@@ -251,6 +251,24 @@ fn drain_is_refused_if_it_would_empty_a_place_or_give_up_a_site() {
 }
 
 #[test]
+fn drain_that_has_come_to_cost_a_site_waits_for_a_place() {
+    let mut world = World::new(TestGroup::new(), 3);
+    world.set_sites(["paris", "nice", "lyon"]);
+    world.set_policy(2, false);
+    let file = world.store(2, "/ada/file");
+    world.settle(3);
+    assert_eq!(world.change(Change::Drain("gamma".into())), "ok");
+    assert_eq!(world.change(Change::Site(log::SetClusterSite { cluster: "beta".into(), site: "paris".into() })), "ok");
+    world.settle(3);
+    assert_eq!(world.clusters_of(file), [0, 1, 2].map(number));
+    assert_eq!(world.overview().files_without_drain_target(), 1);
+    world.set_place(&["paris"]);
+    world.settle(3);
+    assert_eq!(world.clusters_of(file), [0, 1].map(number));
+    assert_eq!(world.change(Change::RetireDrained("gamma".into())), "ok");
+}
+
+#[test]
 fn rebalancing_needs_an_assigned_site_and_a_confirmed_recovery() {
     let mut world = two_sites();
     let file = world.store(0, "/ada/file");
