@@ -19,7 +19,7 @@ pub const CLUSTERS: [&str; 2] = ["alpha", "beta"];
 /// The timeline after the rebuild. The lost history has used the ids just below it.
 const TIMELINE: u64 = 10_000;
 
-fn id_of(name: &str) -> Bytes {
+pub fn id_of(name: &str) -> Bytes {
     format!("{name:16}").into()
 }
 

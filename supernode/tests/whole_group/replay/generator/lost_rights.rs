@@ -10,7 +10,7 @@ use proto::names_log::v1::{self as log, change_delegations};
 
 use super::access::{GROUP, KEY_ID_MIN};
 use super::draw::Draw;
-use super::{Generator, Plan, delegations, sso};
+use super::{ADMIN, Generator, Plan, delegations, sso};
 use crate::replay::recording::{Event, Log};
 
 const ADA: u64 = 2;
@@ -53,15 +53,6 @@ pub fn lose_rights(level: u32) -> Log {
     generator.record(&Event::Checkpoint(()));
     generator.into_log()
 }
-
-impl Generator {
-    fn accept(&mut self, body: Body) {
-        let command = log::Command { body: Some(body), ..Default::default() };
-        assert_eq!(self.propose(&command).refusal, None, "{command:?}");
-    }
-}
-
-const ADMIN: Option<log::Caller> = Some(log::Caller { user_id: 1, token_generation: 1, login_id: 1 });
 
 fn give_rights(draw: &Draw) -> Vec<Body> {
     let key = log::CreateKey {

@@ -14,6 +14,7 @@ mod files;
 mod lost_rights;
 mod machines;
 mod mounts;
+mod moves;
 mod objects;
 mod patches;
 mod phase;
@@ -37,9 +38,11 @@ use super::recording::{Event, Log, Step};
 use draw::Draw;
 pub use explore::explore;
 pub use lost_rights::lose_rights;
+pub use moves::move_files;
 
 const COMMANDS_PER_CHECKPOINT: u64 = 25;
 const COMMANDS_PER_PHASE: u64 = 25;
+const ADMIN: Option<log::Caller> = Some(log::Caller { user_id: 1, token_generation: 1, login_id: 1 });
 
 pub type Kind = fn(&Draw) -> Body;
 
@@ -206,6 +209,11 @@ impl Generator {
             self.draw.reserved_uploads.replace(ids.first..ids.last + 1);
         }
         reply
+    }
+
+    fn accept(&mut self, body: Body) {
+        let command = log::Command { body: Some(body), ..Default::default() };
+        assert_eq!(self.propose(&command).refusal, None, "{command:?}");
     }
 
     fn record(&mut self, event: &Event) -> &Step {
