@@ -2,6 +2,7 @@
 mod crashes;
 mod disasters;
 mod failover;
+mod moves;
 mod pulls;
 mod upkeep;
 mod verification;
