@@ -34,6 +34,8 @@ impl Error {
         Self::new(Errno::IO, "a lock was lost; close the locked file, and open it again");
     pub(crate) const INCOMPLETE: Self =
         Self::new(Errno::IO, "the file cannot replace another one, because a write of its content was refused");
+    /// An upload has stopped before its seal. Its publication continues, so programs never see this error.
+    pub(crate) const UNREACHABLE_BASE: Self = Self::new(Errno::IO, "no cluster with the unchanged bytes answers");
 
     pub(crate) const fn new(errno: Errno, reason: &'static str) -> Self {
         Self { errno, reason: Cow::Borrowed(reason), is_in_doubt: false }

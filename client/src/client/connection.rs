@@ -41,6 +41,11 @@ impl Connection<'_> {
         self.0.0.descriptors.files_at_once()
     }
 
+    /// Whether the latest upload could have left its cluster for another one. `None` before the first upload.
+    pub fn may_fail_over(self) -> Option<bool> {
+        self.0.0.cluster_failures.may_fail_over()
+    }
+
     /// How many uploads have left a failed cluster for another one.
     pub fn failovers(self) -> u64 {
         self.0.0.cluster_failures.failovers()

@@ -26,6 +26,8 @@ use crate::routing::Router;
 /// How long an update waits for the old version's manifest. After this time, the update sends the whole file, possibly
 /// to another cluster.
 const MANIFEST_WAIT_MAX: Duration = Duration::from_secs(5);
+/// Replaces [`MANIFEST_WAIT_MAX`] if the cluster has just been unreachable.
+const RECHECK_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The version whose unchanged chunks an update keeps.
 pub(crate) struct BaseVersion {
@@ -46,20 +48,32 @@ impl Reader {
     /// Whether a cluster that stores the version answers within a few seconds. If none does, only a patch can change
     /// the file without replacing it.
     pub fn is_reachable(&self) -> BoxFuture<'_, bool> {
+        let router = &self.version().router;
+        let unreachable = router.cluster_failures.unreachable(router.settings.seams.clock.now());
+        let has_failed = self.version().direct().holders.best(&[]).is_some_and(|best| unreachable.contains(&best.id));
+        self.answers_within(if has_failed { RECHECK_WAIT_MAX } else { MANIFEST_WAIT_MAX })
+    }
+
+    /// Like [`Reader::is_reachable`], but waits long enough to get past a silent member of a cluster.
+    pub fn becomes_reachable(&self) -> BoxFuture<'_, bool> {
+        self.answers_within(2 * self.version().router.settings.limits.call_timeout)
+    }
+
+    fn answers_within(&self, wait: Duration) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let version = self.version().direct();
             let Some(best) = version.holders.best(&[]) else { return true };
             let clock = &version.router.settings.seams.clock;
             let failures = &version.router.cluster_failures;
-            if failures.unreachable(clock.now()).contains(&best.id) {
-                return false;
+            match clock.timeout(wait, version.page(0, 1)).await {
+                Some(Ok(page)) => failures.record_recovery(page.cluster.id),
+                Some(Err(error)) if !error.kind().is_passing() => {}
+                Some(Err(_)) | None => {
+                    failures.record_unreachable(best.id, clock.now());
+                    return false;
+                }
             }
-            let page = clock.timeout(MANIFEST_WAIT_MAX, version.page(0, 1)).await;
-            let is_silent = page.is_none_or(|page| page.is_err_and(|error| error.kind().is_passing()));
-            if is_silent {
-                failures.record_unreachable(best.id, clock.now());
-            }
-            !is_silent
+            true
         })
     }
 }

@@ -20,6 +20,8 @@ pub(crate) struct ClusterFailures {
     /// Guards the time at which each cluster was last found silent for some seconds.
     unreachable: Mutex<BTreeMap<ClusterId, Instant>>,
     failovers: AtomicU64,
+    /// Guards whether there were other clusters when the latest upload was opened.
+    has_other_clusters: Mutex<Option<bool>>,
 }
 
 impl ClusterFailures {
@@ -34,7 +36,7 @@ impl ClusterFailures {
         insert(&mut self.unreachable.lock(), id, now);
     }
 
-    /// Forgets the failures of a cluster that has stored a chunk.
+    /// Forgets the failures of a cluster that has stored a chunk, or has answered a probe for a manifest.
     pub(crate) fn record_recovery(&self, id: ClusterId) {
         self.failed.lock().remove(&id);
         self.unreachable.lock().remove(&id);
@@ -54,6 +56,14 @@ impl ClusterFailures {
     pub(crate) fn unreachable(&self, now: Instant) -> Vec<ClusterId> {
         let unreachable = self.unreachable.lock();
         unreachable.iter().filter(|(_, at)| is_recent(**at, now)).map(|(id, _)| *id).collect()
+    }
+
+    pub(crate) fn record_other_clusters(&self, exist: bool) {
+        *self.has_other_clusters.lock() = Some(exist);
+    }
+
+    pub(crate) fn may_fail_over(&self) -> Option<bool> {
+        *self.has_other_clusters.lock()
     }
 
     pub(crate) fn failovers(&self) -> u64 {

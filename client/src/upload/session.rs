@@ -202,6 +202,7 @@ async fn open_session(
         convoy,
         ticket: TicketCache::new(ticket_of(router, &wire)),
     };
+    router.cluster_failures.record_other_clusters(session.may_fail_over());
     Ok(OpenOutcome::InCluster(Arc::new(session), outcome))
 }
 

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use client::download::Reader;
 use client::upload::{Draft, DraftChunk, DraftOptions, DraftOutcome, UploadReceipt};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -109,7 +110,8 @@ impl Uploader {
             let store = |index| async move {
                 let _memory = self.reserve_chunk(draft).await?;
                 let view = content.view(content.chunk_range(index, draft.chunk_bytes()));
-                self.store_chunk(draft, index, view, &job.location).await.map(|chunk| (index, chunk))
+                let parts = self.watch_base(job, Box::pin(self.servers.gather(view, &job.location))).await?;
+                self.store_parts(draft, index, parts).await.map(|chunk| (index, chunk))
             };
             let stored = stream::iter(needed).map(store).buffer_unordered(chunks_at_once(draft));
             chunks.extend(stored.boxed().try_collect::<Vec<_>>().await?);
@@ -139,6 +141,10 @@ impl Uploader {
     /// Fails with [`PASSING`] only if the draft has ended.
     pub(crate) async fn store_chunk(&self, draft: &Draft, index: u32, view: View, at: &Location) -> Result<DraftChunk> {
         let parts = self.servers.gather(view, at).await?;
+        self.store_parts(draft, index, parts).await
+    }
+
+    async fn store_parts(&self, draft: &Draft, index: u32, parts: Vec<Bytes>) -> Result<DraftChunk> {
         let store = || async {
             match draft.store(index, parts.clone()).await.map_err(|error| self.servers.to_error(&error)) {
                 Err(error) if error.errno == PASSING && !draft.is_over() => Err(error),

@@ -10,6 +10,7 @@ pub(crate) mod chunks;
 mod merge;
 mod patch;
 mod plan;
+mod unreachable_base;
 mod whole;
 
 use std::sync::Arc;

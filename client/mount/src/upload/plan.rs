@@ -68,7 +68,7 @@ pub(super) fn is_scattered(content: &Content) -> bool {
 /// Whether the next step is an upload, although a series of patches could store the changes.
 pub(super) fn has_avoidable_upload(job: &Job, conditions: Conditions) -> bool {
     next_step(job, conditions).patch.is_none()
-        && fits_series(&job.content)
+        && (fits_series(&job.content) || (conditions.takes_blobs && job.content.has_only_appends()))
         && next_step(job, Conditions { avoids_uploads: true, ..conditions }).patch.is_some()
 }
 

@@ -45,24 +45,10 @@ impl Publication<'_> {
         if self.job.has_lost_lock {
             return self.store_or_copy().await;
         }
-        let content = &self.job.content;
-        let prefers_patches = is_scattered(content) || Box::pin(self.lacks_base_for_upload()).await;
         self.conditions.avoids_uploads =
-            prefers_patches && !self.uploader.servers.keeps_versions(&self.job.target).await?;
-        // A late conflict would leave a part of the changes in the file. A refusal would end the draft, whose chunks a
-        // merge can keep.
-        let is_series = !content.has_only_appends() && next_step(&self.job, self.conditions).end < content.size;
-        let may_merge = self.job.is_shared() && self.job.target.expected.is_none() && content.may_change_base();
-        let is_long_append = content.has_only_appends() && content.size - content.base.size > CONTENDED_UPLOAD_BYTES;
-        if may_merge && (is_series || is_long_append || content.draft().is_some()) {
-            match self.compare().await? {
-                Comparison::Unchanged => {}
-                Comparison::Compatible(current) => {
-                    self.move_to(&current)?;
-                    self.conditions.is_contended = true;
-                }
-                Comparison::Conflicting => return self.store_or_copy().await,
-            }
+            is_scattered(&self.job.content) && !self.uploader.servers.keeps_versions(&self.job.target).await?;
+        if self.find_early_conflict().await? {
+            return self.store_or_copy().await;
         }
         let mut pauses = RACES.start();
         let mut repeats = 0..COMPARISONS_MAX;
@@ -76,6 +62,12 @@ impl Publication<'_> {
                     self.job.has_lost_lock = true;
                     self.job.describe_base();
                     break;
+                }
+                Err(error) if error == Error::UNREACHABLE_BASE => {
+                    Box::pin(self.plan_without_base()).await?;
+                    if Box::pin(self.find_early_conflict()).await? {
+                        break;
+                    }
                 }
                 Err(error) if error.is_outdated() && self.job.is_shared() => {
                     let pause = pauses.next(&self.uploader.context.random, Duration::ZERO).unwrap_or(RACES.longest);
@@ -96,15 +88,39 @@ impl Publication<'_> {
         self.store_or_copy().await
     }
 
-    /// Whether an upload would wait for the failed cluster of the base, which patches do not need.
-    async fn lacks_base_for_upload(&self) -> bool {
-        if !has_avoidable_upload(&self.job, self.conditions) {
-            return false;
+    /// Moves the job to the current version if a refusal would be costly. Returns whether the two conflict.
+    async fn find_early_conflict(&mut self) -> Result<bool> {
+        let content = &self.job.content;
+        // A late conflict would leave a part of the changes in the file. A refusal would end the draft, whose chunks a
+        // merge can keep.
+        let is_series = !content.has_only_appends() && next_step(&self.job, self.conditions).end < content.size;
+        let may_merge = self.job.is_shared() && self.job.target.expected.is_none() && content.may_change_base();
+        let is_long_append = content.has_only_appends() && content.size - content.base.size > CONTENDED_UPLOAD_BYTES;
+        if may_merge && (is_series || is_long_append || content.draft().is_some()) {
+            match self.compare().await? {
+                Comparison::Unchanged => {}
+                Comparison::Compatible(current) => {
+                    self.move_to(&current)?;
+                    self.conditions.is_contended = true;
+                }
+                Comparison::Conflicting => return Ok(true),
+            }
         }
-        match self.uploader.kept_base(&self.job.content, &self.job.location).await {
-            Ok(Some(base)) => !base.is_reachable().await,
-            _ => false,
+        Ok(false)
+    }
+
+    /// Continues with patches, which need nothing from the failed cluster of the base, or else waits for that cluster.
+    /// An interim store never waits, because it would hold up the program's writes and the queue.
+    async fn plan_without_base(&mut self) -> Result<()> {
+        let servers = &self.uploader.servers;
+        if has_avoidable_upload(&self.job, self.conditions) && !servers.keeps_versions(&self.job.target).await? {
+            self.conditions.avoids_uploads = true;
+        } else if self.job.is_interim {
+            return Err(POSTPONED);
+        } else {
+            self.uploader.wait_for_base(&self.job).await;
         }
+        Ok(())
     }
 
     /// Returns `None` if the step must be planned again.
@@ -145,7 +161,7 @@ impl Publication<'_> {
 
     /// Publishes the rest as one version, which becomes a conflict copy unless its base is current.
     async fn store_or_copy(&mut self) -> Result<Published> {
-        let outcome = match self.uploader.upload(&self.job).await {
+        let outcome = match self.upload_rest().await {
             // The file was deleted permanently, but appends do not need its bytes.
             Err(error) if error.is_outdated() && self.job.content.has_only_appends() && self.job.is_shared() => {
                 let empty = Base::new(0, NO_DIGEST, 0, Default::default());
@@ -155,6 +171,15 @@ impl Publication<'_> {
             outcome => outcome,
         };
         outcome.map_err(|error| self.rescue_if_in_doubt(self.job.content.size, error))
+    }
+
+    async fn upload_rest(&self) -> Result<Published> {
+        loop {
+            match self.uploader.upload(&self.job).await {
+                Err(error) if error == Error::UNREACHABLE_BASE => self.uploader.wait_for_base(&self.job).await,
+                outcome => return outcome,
+            }
+        }
     }
 
     async fn compare(&self) -> Result<Comparison> {

@@ -48,7 +48,7 @@ impl Uploader {
                 let conflict = if draft.is_at_target() { None } else { self.find_conflict_copy(job).await };
                 return Ok(job.to_published(receipt.version.get(), receipt.digest.bytes().to_vec().into(), conflict));
             }
-            let file = self.read_small_file(job).await?;
+            let file = self.watch_base(job, Box::pin(self.read_small_file(job))).await?;
             let outcome = if self.fits_inline(job) {
                 self.servers.send_batch(vec![file.to_change(job)]).await.map_err(Error::in_doubt)?.pop()
             } else {

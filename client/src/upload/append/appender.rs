@@ -53,6 +53,8 @@ pub(super) struct Appender<'a> {
     is_contended: bool,
     /// The supernodes have refused a blob.
     avoids_blobs: bool,
+    /// The file's cluster has failed. Unlike an upload, a blob needs nothing from it.
+    lacks_base: bool,
 }
 
 impl<'a> Appender<'a> {
@@ -68,6 +70,7 @@ impl<'a> Appender<'a> {
             interim: None,
             is_contended: false,
             avoids_blobs: false,
+            lacks_base: false,
         }
     }
 
@@ -156,9 +159,8 @@ impl<'a> Appender<'a> {
             self.record_commit(file.entry.version().unwrap_or_default(), file.entry.size().get());
             return Ok(());
         }
-        let prefers_blob = has_lost_race || self.is_contended || rest.length() <= BLOB_BYTES_MAX;
-        // Unlike an upload, a blob needs nothing from the file's cluster.
-        if takes_blobs && is_large && (prefers_blob || !file.is_reachable(self.router).await?) {
+        let prefers_blob = has_lost_race || self.is_contended || self.lacks_base || rest.length() <= BLOB_BYTES_MAX;
+        if takes_blobs && is_large && prefers_blob {
             match self.append_blob(&file, rest, shutdown).await {
                 Err(error) if error.error_code() == ErrorCode::NotInline && self.in_doubt == 0 => {
                     self.avoids_blobs = true;
@@ -237,8 +239,13 @@ impl<'a> Appender<'a> {
         Ok(())
     }
 
+    /// Stores nothing if it finds that the next attempt needs a blob.
     async fn upload(&mut self, file: &Destination, batch: &Batch, shutdown: &Shutdown) -> Result<(), Error> {
         let mut upload = AppendUpload::open(self.router, file, batch, self.now_nanos()).await?;
+        if !self.avoids_blobs && !self.lacks_base && upload.lacks_base().await {
+            self.lacks_base = true;
+            return Ok(());
+        }
         for _ in 0..PUBLISH_TRIES_MAX {
             shutdown.guard(upload.store_needed(&self.progress)).await.unwrap_or(Err(Error::Interrupted))?;
             self.in_doubt = batch.length();

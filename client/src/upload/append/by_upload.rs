@@ -73,6 +73,13 @@ impl<'a> AppendUpload<'a> {
         self.base.entry().size().get() + self.batch.length()
     }
 
+    /// Whether the upload would wait for the failed cluster of the file, although other clusters could take the batch.
+    pub(super) async fn lacks_base(&self) -> bool {
+        !self.draft.has_base()
+            && self.router.cluster_failures.may_fail_over() == Some(true)
+            && !self.base.is_reachable().await
+    }
+
     pub(super) async fn store_needed(&mut self, progress: &Progress) -> Result<(), Error> {
         let at_once = chunks_at_once(self.router, &self.draft);
         let storing = stream::iter(std::mem::take(&mut self.needed)).map(|index| self.store(index, progress));

@@ -50,12 +50,6 @@ impl Destination {
         Ok((current, Reader::from_content(router, &content)?))
     }
 
-    /// See [`Reader::is_reachable`].
-    pub(super) async fn is_reachable(&self, router: &Arc<Router>) -> Result<bool, Error> {
-        let (_, reader) = self.open(router).await?;
-        Ok(reader.is_reachable().await)
-    }
-
     fn from_reply(reply: LookupReply) -> Result<Option<Self>, Error> {
         let Some(node) = reply.node else { return Ok(None) };
         let entry = Entry::try_from(node.entry.unwrap_or_default())?;

@@ -141,6 +141,11 @@ impl Draft {
         self.0.session.chunk_bytes
     }
 
+    /// Whether the draft has read the manifest of its base.
+    pub(super) fn has_base(&self) -> bool {
+        self.0.state.lock().base.is_some()
+    }
+
     /// Whether the draft is published, or takes no more chunks for another reason.
     pub fn is_over(&self) -> bool {
         !matches!(self.0.state.lock().phase, Phase::Open(_))
