@@ -11,6 +11,8 @@ use proto::mounts::v1::{Inode, Patched};
 use proto::names::v1::Entry;
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::content::Content;
+
 #[derive(Default)]
 pub(crate) struct Base {
     pub(crate) version: u64,
@@ -41,6 +43,8 @@ pub(crate) struct Base {
 struct Sources {
     /// The content of a small version that this mount has written or has read ahead.
     bytes: Option<(Bytes, OwnedSemaphorePermit)>,
+    /// The staged bytes of a version that this mount has written (`content/local_copy.rs`).
+    local_copy: Option<Box<Content>>,
     reader: Option<Reader>,
 }
 
@@ -106,6 +110,22 @@ impl Base {
 
     pub(crate) fn keep_bytes(&self, bytes: Bytes, permit: OwnedSemaphorePermit) {
         self.sources.lock().bytes = Some((bytes, permit));
+    }
+
+    pub(crate) fn has_local_copy(&self) -> bool {
+        self.sources.lock().local_copy.is_some()
+    }
+
+    pub(crate) fn set_local_copy(&self, copy: Option<Content>) {
+        self.sources.lock().local_copy = copy.map(Box::new);
+    }
+
+    pub(crate) fn take_local_copy(&self) -> Option<Content> {
+        self.sources.lock().local_copy.take().map(|copy| *copy)
+    }
+
+    pub(crate) fn with_local_copy<T>(&self, work: impl FnOnce(&mut Content) -> T) -> Option<T> {
+        self.sources.lock().local_copy.as_deref_mut().map(work)
     }
 
     pub(crate) fn reader(&self) -> Option<Reader> {

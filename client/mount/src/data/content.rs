@@ -4,6 +4,7 @@
 //! Growth therefore adds an extent of zeros. Shared data is never modified, so a clone is a *submission* that can be
 //! published while the program continues to write.
 
+mod local_copy;
 mod rebase;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -33,6 +33,7 @@ impl OpenFiles {
             match self.spill().await {
                 Ok(true) => {}
                 Ok(false) => self.context.clock.sleep(ROOM_POLL_PERIOD).await,
+                Err(_) if self.drop_local_copy() => {}
                 Err(Error { errno: Errno::NOSPC, .. }) => Box::pin(self.publisher.free_staging_space(id)).await?,
                 Err(error) => return Err(error),
             }
@@ -40,7 +41,15 @@ impl OpenFiles {
         Ok(())
     }
 
-    /// The first blocks of long sequential writes, or else all data that open files have in memory.
+    /// Drops the largest local copy of a stored version. Returns whether there was one.
+    fn drop_local_copy(&self) -> bool {
+        let State { handles, tree, .. } = &mut *self.context.state();
+        let base_of = |id| Some(Arc::clone(&tree.file(id).ok()?.content().base));
+        let copied = handles.open_nodes().into_iter().filter_map(base_of).filter(|base| base.has_local_copy());
+        copied.max_by_key(|base| base.size).and_then(|base| base.take_local_copy()).is_some()
+    }
+
+    /// The first blocks of local copies and of long sequential writes, or else all data that open files have in memory.
     fn extents_to_spill(&self) -> Result<Vec<(NodeId, Extent)>> {
         let State { handles, tree, .. } = &mut *self.context.working_state()?;
         let files = handles.open_nodes();
@@ -48,6 +57,9 @@ impl OpenFiles {
         let mut extents = Vec::new();
         for &id in &files {
             let file = tree.file(id)?;
+            file.content().base.with_local_copy(|copy| {
+                extents.extend(copy.extents().filter(is_in_memory).take(SPILL_STEP_BLOCKS).map(|extent| (id, extent)));
+            });
             let sent = file.content().extents_within(file.stream.run.start..file.stream.sent);
             let blocks = sent.filter(|it| is_in_memory(it) && it.length == BLOCK_BYTES);
             extents.extend(blocks.take(SPILL_STEP_BLOCKS).map(|extent| (id, extent)));

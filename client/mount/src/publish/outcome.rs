@@ -95,6 +95,10 @@ impl Publisher {
             // The copy frees the staged blocks.
             progress.base.keep_bytes(Bytes::copy_from_slice(&bytes), permit);
         }
+        let is_as_submitted = failure.is_none() && progress.rest.is_none() && !progress.is_merged;
+        if is_as_submitted && file.users > 0 && self.servers.client.connection().may_fail_over() == Some(true) {
+            progress.base.set_local_copy(job.content.to_local_copy());
+        }
         file.record_published(&job.content, &progress);
         self.record_own_version(file, job, &progress);
         file.is_marked_incomplete = false;

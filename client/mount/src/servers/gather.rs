@@ -30,7 +30,9 @@ struct Fetched<'a> {
 impl Servers {
     /// The bytes of `view` as one buffer. A base is read ahead.
     pub(crate) async fn read_view(&self, view: View, at: &Location) -> Result<Bytes> {
-        if let [Extent { data: Data::Base, skip, length, .. }] = *view.extents.as_slice() {
+        if let [Extent { data: Data::Base, skip, length, .. }] = *view.extents.as_slice()
+            && !view.base.has_local_copy()
+        {
             return self.read_base(&view.base, at, skip..skip + length, true).await;
         }
         self.gather(view, at).await.map(join)
@@ -38,6 +40,7 @@ impl Servers {
 
     /// The bytes of `view`, in parts of any length.
     pub(crate) async fn gather(&self, view: View, at: &Location) -> Result<Vec<Bytes>> {
+        let view = view.prefer_local_copy();
         let mut parts = Vec::with_capacity(view.extents.len());
         // Many small writes cut a base or a sent chunk into many extents. Fetch each such source only once.
         let mut fetched: Vec<Fetched<'_>> = Vec::new();

@@ -409,8 +409,9 @@ impl File {
         Some(AbandonedContent { content, failure })
     }
 
-    /// See [`Content::relocate`].
+    /// See [`Content::relocate`]. The extent may also belong to the local copy of the base.
     pub(crate) fn relocate(&mut self, extent: &Extent, data: Data) {
+        self.content.base.with_local_copy(|copy| copy.relocate(extent, data.clone()));
         self.content.relocate(extent, data);
     }
 

@@ -84,7 +84,10 @@ impl Uploader {
     /// The reader of the base, if some of its chunks may be kept.
     pub(crate) async fn kept_base(&self, content: &Content, at: &Location) -> Result<Option<Reader>> {
         if content.uses_base() && content.base.bytes().is_none() {
-            return self.servers.open_base(&content.base, at).await.map(Some);
+            return match self.servers.open_base(&content.base, at).await {
+                Err(_) if content.base.has_local_copy() => Ok(None),
+                reader => reader.map(Some),
+            };
         }
         Ok(None)
     }

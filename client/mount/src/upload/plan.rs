@@ -84,7 +84,8 @@ pub(super) fn next_step(job: &Job, conditions: Conditions) -> Step {
     let content = &job.content;
     let upload = |end| Step { end, patch: None };
     // The supernodes refuse every patch of a lost version.
-    if content.relies_on_draft() || (content.base.is_lost() && !content.uses_base()) {
+    if content.relies_on_draft() || (content.base.is_lost() && (!content.uses_base() || content.base.has_local_copy()))
+    {
         return upload(content.size);
     }
     let data_bytes: u64 = changed_data(content).map(|extent| extent.length).sum();

@@ -39,7 +39,8 @@ impl Uploader {
     async fn wait_for_silence(&self, job: &Job) {
         loop {
             self.context.clock.sleep(PROBE_PERIOD).await;
-            if let Ok(Some(reader)) = self.kept_base(&job.content, &job.location).await
+            if !job.content.base.has_local_copy()
+                && let Ok(Some(reader)) = self.kept_base(&job.content, &job.location).await
                 && !reader.is_reachable().await
             {
                 job.content.base.set_reader(None);
