@@ -12,6 +12,8 @@ use parking_lot::Mutex;
 
 /// How long transfers prefer other clusters after a cluster has failed.
 const AVOIDED_FOR: Duration = Duration::from_secs(30);
+/// How long uploads expect a further refusal after one was refused for lack of clusters.
+const SHORTAGE_EXPECTED_FOR: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 pub(crate) struct ClusterFailures {
@@ -22,6 +24,8 @@ pub(crate) struct ClusterFailures {
     failovers: AtomicU64,
     /// Guards whether there were other clusters when the latest upload was opened.
     has_other_clusters: Mutex<Option<bool>>,
+    /// Guards the time at which an upload was last refused for lack of clusters.
+    shortage: Mutex<Option<Instant>>,
 }
 
 impl ClusterFailures {
@@ -58,6 +62,14 @@ impl ClusterFailures {
         unreachable.iter().filter(|(_, at)| is_recent(**at, now)).map(|(id, _)| *id).collect()
     }
 
+    pub(crate) fn record_shortage(&self, now: Instant) {
+        *self.shortage.lock() = Some(now);
+    }
+
+    pub(crate) fn expects_shortage(&self, now: Instant) -> bool {
+        self.shortage.lock().is_some_and(|at| now < at + SHORTAGE_EXPECTED_FOR)
+    }
+
     pub(crate) fn record_other_clusters(&self, exist: bool) {
         *self.has_other_clusters.lock() = Some(exist);
     }
@@ -83,6 +95,16 @@ fn is_recent(at: Instant, now: Instant) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn shortage_is_expected_only_shortly_after_a_refusal() {
+        let failures = ClusterFailures::default();
+        let now = Instant::default();
+        assert!(!failures.expects_shortage(now));
+        failures.record_shortage(now);
+        assert!(failures.expects_shortage(now));
+        assert!(!failures.expects_shortage(now + SHORTAGE_EXPECTED_FOR));
+    }
 
     #[test]
     fn uploads_avoid_only_unreachable_clusters_and_only_for_a_while() {

@@ -208,14 +208,21 @@ async fn open_session(
 
 async fn send_open(router: &Router, request: &names::OpenUploadRequest) -> Result<names::UploadSession, Error> {
     let spec = CallSpec::leader("open upload", router.supernodes());
-    for _ in 0..MISSING_CLUSTER_RETRIES {
-        match router.ask(spec, request.clone()).await {
-            Err(error) if error.error_code() == ErrorCode::NotEnoughClusters => {}
+    let clock = &router.settings.seams.clock;
+    // A pause for each of many refused files would hold up the other files in a mount's queue.
+    let mut retries = if router.cluster_failures.expects_shortage(clock.now()) { 0 } else { MISSING_CLUSTER_RETRIES };
+    loop {
+        let error = match router.ask(spec, request.clone()).await {
+            Err(error) if error.error_code() == ErrorCode::NotEnoughClusters => error,
             outcome => return outcome,
+        };
+        if retries == 0 {
+            router.cluster_failures.record_shortage(clock.now());
+            return Err(error);
         }
-        router.settings.seams.clock.sleep(MISSING_CLUSTER_PAUSE).await;
+        retries -= 1;
+        clock.sleep(MISSING_CLUSTER_PAUSE).await;
     }
-    router.ask(spec, request.clone()).await
 }
 
 /// The ids of the clusters that this process has recently found unreachable, and that of `suspect`.
