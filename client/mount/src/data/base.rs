@@ -11,7 +11,7 @@ use proto::mounts::v1::{Inode, Patched};
 use proto::names::v1::Entry;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::content::Content;
+use super::local_copy::LocalCopy;
 
 #[derive(Default)]
 pub(crate) struct Base {
@@ -43,8 +43,7 @@ pub(crate) struct Base {
 struct Sources {
     /// The content of a small version that this mount has written or has read ahead.
     bytes: Option<(Bytes, OwnedSemaphorePermit)>,
-    /// The staged bytes of a version that this mount has written (`content/local_copy.rs`).
-    local_copy: Option<Box<Content>>,
+    local_copy: Option<LocalCopy>,
     reader: Option<Reader>,
 }
 
@@ -116,16 +115,16 @@ impl Base {
         self.sources.lock().local_copy.is_some()
     }
 
-    pub(crate) fn set_local_copy(&self, copy: Option<Content>) {
-        self.sources.lock().local_copy = copy.map(Box::new);
+    pub(crate) fn set_local_copy(&self, copy: Option<LocalCopy>) {
+        self.sources.lock().local_copy = copy;
     }
 
-    pub(crate) fn take_local_copy(&self) -> Option<Content> {
-        self.sources.lock().local_copy.take().map(|copy| *copy)
+    pub(crate) fn take_local_copy(&self) -> Option<LocalCopy> {
+        self.sources.lock().local_copy.take()
     }
 
-    pub(crate) fn with_local_copy<T>(&self, work: impl FnOnce(&mut Content) -> T) -> Option<T> {
-        self.sources.lock().local_copy.as_deref_mut().map(work)
+    pub(crate) fn with_local_copy<T>(&self, work: impl FnOnce(&mut LocalCopy) -> T) -> Option<T> {
+        self.sources.lock().local_copy.as_mut().map(work)
     }
 
     pub(crate) fn reader(&self) -> Option<Reader> {

@@ -16,100 +16,11 @@ use rangemap::RangeMap;
 
 use super::base::Base;
 use super::changes::Changes;
-use super::staging::{DiskBlock, MemoryBlock, Staging};
+use super::extent::{Data, Extent, Source};
+use super::staging::Staging;
 
 /// Blocks do not cross multiples of this size, so that they can be sent as frames without a copy.
 pub(crate) const BLOCK_BYTES: u64 = 1 << 20;
-/// An append copies a shared extent of up to this size, so that many small appends need few extents.
-const COPIED_BYTES_MAX: u64 = 16 << 10;
-
-#[derive(Clone)]
-pub(crate) enum Data {
-    Zeros,
-    Memory(Arc<MemoryBlock>),
-    Disk(Arc<DiskBlock>),
-    /// A chunk of an upload that is not published yet. The mount has no copy of it.
-    Sent(DraftChunk),
-    /// Occurs only in a [`View`].
-    Base,
-}
-
-/// Compares identities, not bytes.
-impl PartialEq for Data {
-    fn eq(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Zeros, Self::Zeros) | (Self::Base, Self::Base) => true,
-            (Self::Memory(one), Self::Memory(other)) => Arc::ptr_eq(one, other),
-            (Self::Disk(one), Self::Disk(other)) => Arc::ptr_eq(one, other),
-            (Self::Sent(one), Self::Sent(other)) => {
-                one.draft().id() == other.draft().id() && one.index() == other.index()
-            }
-            _ => false,
-        }
-    }
-}
-
-#[derive(Clone)]
-pub(crate) struct Extent {
-    /// The offset in the file.
-    pub(crate) start: u64,
-    pub(crate) data: Data,
-    /// The offset of the extent's first byte within `data`.
-    pub(crate) skip: u64,
-    pub(crate) length: u64,
-    /// The last change that wrote to the extent.
-    pub(crate) sequence: u64,
-}
-
-impl Extent {
-    pub(crate) const fn range(&self) -> Range<u64> {
-        self.start..self.start + self.length
-    }
-
-    pub(crate) const fn is_staged(&self) -> bool {
-        matches!(self.data, Data::Memory(_) | Data::Disk(_))
-    }
-}
-
-/// The data of a range of the file. It stays valid for every part of that range, so the map can split it.
-#[derive(Clone, PartialEq)]
-struct Source {
-    data: Data,
-    /// The offset in the file of the first byte of `data`. It wraps around if appends have moved to a shorter file.
-    origin: u64,
-    sequence: u64,
-}
-
-impl Source {
-    fn to_extent(&self, range: Range<u64>) -> Extent {
-        Extent {
-            start: range.start,
-            data: self.data.clone(),
-            skip: range.start.wrapping_sub(self.origin),
-            length: range.end - range.start,
-            sequence: self.sequence,
-        }
-    }
-
-    /// Appends `bytes` to the data of `range` if that is cheap. Returns whether it did.
-    fn try_append(&mut self, range: &Range<u64>, bytes: &[u8], staging: &Arc<Staging>) -> bool {
-        let Data::Memory(block) = &mut self.data else { return false };
-        let start = range.start.wrapping_sub(self.origin) as usize;
-        let end = range.end.wrapping_sub(self.origin) as usize;
-        match Arc::get_mut(block).filter(|own| own.as_slice().len() == end) {
-            Some(own) => own.extend(bytes),
-            None if range.end - range.start <= COPIED_BYTES_MAX => {
-                let mut copy = staging.allocate(end - start + bytes.len());
-                copy.extend(block.as_slice().get(start..end).unwrap_or_default());
-                copy.extend(bytes);
-                *block = Arc::new(copy);
-                self.origin = range.start;
-            }
-            None => return false,
-        }
-        true
-    }
-}
 
 /// A range of a file as consecutive extents.
 pub(crate) struct View {
@@ -360,7 +271,7 @@ impl Content {
     /// Records that `data` now holds the bytes of `extent`. Does nothing if they have changed or moved since.
     pub(crate) fn relocate(&mut self, extent: &Extent, data: Data) {
         let current = self.extents_within(extent.range()).next();
-        if current.is_some_and(|it| it.range() == extent.range() && it.data == extent.data && it.skip == extent.skip) {
+        if current.is_some_and(|it| it.is_same(extent)) {
             self.insert(extent.range(), data, extent.sequence);
         }
     }
@@ -379,9 +290,7 @@ impl Content {
 
     /// The extents that overlap `range`, cut to it.
     pub(crate) fn extents_within(&self, range: Range<u64>) -> impl Iterator<Item = Extent> {
-        self.extents
-            .overlapping(range.clone())
-            .map(move |(whole, source)| source.to_extent(whole.start.max(range.start)..whole.end.min(range.end)))
+        self.extents.overlapping(range.clone()).map(move |(whole, source)| source.to_overlap(whole, &range))
     }
 
     /// The part of `range` that lies within the file.

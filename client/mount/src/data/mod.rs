@@ -3,4 +3,6 @@
 pub(crate) mod base;
 pub(crate) mod changes;
 pub(crate) mod content;
+pub(crate) mod extent;
+pub(crate) mod local_copy;
 pub(crate) mod staging;

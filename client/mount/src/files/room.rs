@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::OpenFiles;
-use crate::data::content::{BLOCK_BYTES, Data, Extent};
+use crate::data::content::BLOCK_BYTES;
+use crate::data::extent::{Data, Extent};
 use crate::error::{Errno, Error, Result};
 use crate::state::State;
 use crate::state::handles::HandleId;
@@ -58,7 +59,8 @@ impl OpenFiles {
         for &id in &files {
             let file = tree.file(id)?;
             file.content().base.with_local_copy(|copy| {
-                extents.extend(copy.extents().filter(is_in_memory).take(SPILL_STEP_BLOCKS).map(|extent| (id, extent)));
+                let blocks = copy.extents_within(0..u64::MAX).filter(is_in_memory);
+                extents.extend(blocks.take(SPILL_STEP_BLOCKS).map(|extent| (id, extent)));
             });
             let sent = file.content().extents_within(file.stream.run.start..file.stream.sent);
             let blocks = sent.filter(|it| is_in_memory(it) && it.length == BLOCK_BYTES);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::OpenFiles;
 use crate::data::base::Base;
-use crate::data::content::{Data, Extent};
+use crate::data::extent::{Data, Extent};
 use crate::error::{Errno, Error, Result};
 use crate::state::node::{Location, NodeId};
 

@@ -9,7 +9,8 @@ use std::time::Duration;
 use client::upload::Draft;
 
 use super::Publisher;
-use crate::data::content::{BLOCK_BYTES, Extent};
+use crate::data::content::BLOCK_BYTES;
+use crate::data::extent::Extent;
 use crate::error::{Errno, Error, PASSING, Result};
 use crate::state::State;
 use crate::state::node::NodeId;

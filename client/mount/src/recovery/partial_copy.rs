@@ -21,7 +21,8 @@ use common::time::Instant;
 
 use crate::context::Context;
 use crate::data::base::Base;
-use crate::data::content::{BLOCK_BYTES, Content, Data, Extent, View};
+use crate::data::content::{BLOCK_BYTES, Content, View};
+use crate::data::extent::{Data, Extent};
 use crate::error::{Errno, Error, PASSING, Result};
 use crate::servers::Servers;
 use crate::state::node::Location;

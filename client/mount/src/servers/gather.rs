@@ -12,7 +12,8 @@ use common::ids::VersionId;
 
 use super::Servers;
 use crate::data::base::{Base, lasting_digest};
-use crate::data::content::{BLOCK_BYTES, Data, Extent, View};
+use crate::data::content::{BLOCK_BYTES, View};
+use crate::data::extent::{Data, Extent};
 use crate::error::{Errno, Error, PASSING, Result};
 use crate::state::node::Location;
 use crate::tasks::run_blocking;

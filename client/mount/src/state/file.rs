@@ -17,7 +17,8 @@ use super::reliance::Reliance;
 use super::stream::Stream;
 use super::write_state::{Failure, WriteState};
 use crate::data::base::Base;
-use crate::data::content::{Content, Data, Extent, Progress};
+use crate::data::content::{Content, Progress};
+use crate::data::extent::{Data, Extent};
 use crate::data::staging::Staging;
 use crate::error::{Error, Result};
 

@@ -8,7 +8,8 @@ use std::ops::Range;
 use proto::mounts::{PATCH_BYTES_MAX, PATCH_RANGES_MAX};
 
 use super::job::Job;
-use crate::data::content::{Content, Data, Extent};
+use crate::data::content::Content;
+use crate::data::extent::{Data, Extent};
 
 /// Up to this much growth is sent as patches.
 pub(super) const FAST_GROWTH_BYTES: u64 = 2 << 20;

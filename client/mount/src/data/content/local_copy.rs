@@ -1,28 +1,24 @@
-//! Keeps the staged bytes of a growing file after they are stored, so that the file can move to another cluster.
-//!
-//! Invariant: a local copy has exactly the bytes of its [`Base`](crate::data::base::Base), all staged or zeros. The
-//! servers have them too, so it may be dropped at any time.
-
-use rangemap::RangeMap;
+//! Makes and reads the [`LocalCopy`] of a base.
 
 use super::{BLOCK_BYTES, Content, Data, Extent, View};
+use crate::data::local_copy::LocalCopy;
 
 /// A copy may have this many extents, and two more per block. The copy of a slow log is thus dropped soon (P10).
 const SMALL_EXTENTS_MAX: u64 = 64;
 
 impl Content {
     /// The local copy for the version that stores this content, if the mount has all bytes. Takes that of the base.
-    pub(crate) fn to_local_copy(&self) -> Option<Self> {
+    pub(crate) fn to_local_copy(&self) -> Option<LocalCopy> {
         let uses_base = self.uses_base();
-        if self.relies_on_draft() || (uses_base && !self.extends_base()) {
+        if self.relies_on_draft() || (uses_base && (self.is_cut() || !self.extends_base())) {
             return None;
         }
-        let mut extents = if uses_base { self.base.take_local_copy()?.extents } else { RangeMap::new() };
+        let mut copy = if uses_base { self.base.take_local_copy()? } else { LocalCopy::default() };
         for (range, source) in self.extents.iter() {
-            extents.insert(range.clone(), source.clone());
+            copy.0.insert(range.clone(), source.clone());
         }
-        let is_compact = extents.len() as u64 <= SMALL_EXTENTS_MAX + 2 * (self.size / BLOCK_BYTES);
-        is_compact.then(|| Self { size: self.size, extents, ..Self::default() })
+        let is_compact = copy.0.len() as u64 <= SMALL_EXTENTS_MAX + 2 * (self.size / BLOCK_BYTES);
+        is_compact.then_some(copy)
     }
 }
 
