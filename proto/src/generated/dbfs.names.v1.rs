@@ -1391,6 +1391,11 @@ pub struct GroupStatus {
     /// The answering supernode has `voters: 0`, so `voters_wanted` follows the number of members.
     #[prost(bool, tag = "41")]
     pub automatic_voters: bool,
+    /// The last entry in the log of the answering supernode. Both are 0 from release 0.4.0.
+    #[prost(uint64, tag = "370")]
+    pub last_log_term: u64,
+    #[prost(uint64, tag = "371")]
+    pub last_log_index: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GroupMember {
