@@ -1,3 +1,5 @@
+//! Tests the health and the problems of an installation whose machines join, fail and leave.
+
 use common::ids::NodeId;
 
 use super::*;

@@ -1,3 +1,5 @@
+//! Tests which sites and clusters may fail, and how a silent site is reported.
+
 use std::time::Duration;
 
 use proto::names::v1 as wire;

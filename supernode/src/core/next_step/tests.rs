@@ -1,3 +1,5 @@
+//! Tests the choice of the next step for a version's copies across clusters, sites and places.
+
 use common::random::Random;
 
 use super::*;

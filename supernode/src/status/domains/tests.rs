@@ -1,3 +1,5 @@
+//! Tests what the loss of a site, a cluster or a zone means for the content and the quorum.
+
 use super::*;
 use crate::machine::fixture::TestGroup;
 use crate::model::clusters::holders::HolderTotal;
