@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use parking_lot::Mutex;
 use proto::names::v1 as names;
 
-use super::location::Locator;
+use super::locator::Locator;
 
 /// Receives the addresses of all known supernodes.
 pub(crate) type MembersListener = Arc<dyn Fn(Vec<String>) + Send + Sync>;

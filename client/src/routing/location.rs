@@ -6,94 +6,20 @@
 //!
 //! Invariant: the location is only a preference. No call fails because of it, and no cluster is left out of a read.
 
-use std::collections::BTreeSet;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::task;
-use common::time::Instant;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
-use parking_lot::Mutex;
 use proto::names::v1::{ClientLocation, ClusterLocation, HelloReply};
 
 use super::Router;
-use super::round_trips::find_near_sites;
-use crate::settings::Seams;
 
 const MEASURE_PERIOD: Duration = Duration::from_secs(60);
 const HELLO_WAIT_MAX: Duration = Duration::from_secs(2);
 /// A longer first measurement ends in the background. A site that is really near answers all rounds within this time.
 const MEASURE_WAIT_MAX: Duration = Duration::from_millis(100);
-
-#[derive(Default)]
-pub(super) struct Locator {
-    /// Guards the latest reply and the latest measurement.
-    state: Mutex<State>,
-    /// The task for which the first transfers wait.
-    first_search: OnceLock<Shared<BoxFuture<'static, ()>>>,
-}
-
-#[derive(Default)]
-struct State {
-    reported: ClientLocation,
-    /// The near sites among those of `reported.probes`.
-    measured: BTreeSet<String>,
-    /// When the latest measurement began.
-    measured_at: Option<Instant>,
-    /// Whether a transfer has needed the location.
-    is_used: bool,
-}
-
-impl State {
-    fn learn(&mut self, reported: ClientLocation) {
-        // An expired token does not move the client.
-        if reported.needs_login {
-            self.reported.needs_login = true;
-            return;
-        }
-        if reported.probes != self.reported.probes {
-            self.measured.clear();
-            self.measured_at = None;
-        }
-        self.reported = reported;
-    }
-
-    /// Empty if the site is unknown, or if several are equally near.
-    fn site(&self) -> &str {
-        self.measured.first().filter(|_| self.measured.len() == 1).unwrap_or(&self.reported.site)
-    }
-
-    /// 0 for the client's own cluster, 1 for one in a near site, and 2 for any other.
-    fn distance(&self, cluster: &ClusterLocation) -> u8 {
-        let is_own_site = !cluster.site.is_empty() && cluster.site == self.reported.site;
-        if cluster.name == self.reported.cluster {
-            0
-        } else if is_own_site || self.measured.contains(&cluster.site) {
-            1
-        } else {
-            2
-        }
-    }
-
-    fn sort<'a>(&self, clusters: &'a [ClusterLocation]) -> Vec<&'a ClusterLocation> {
-        let mut sorted = Vec::from_iter(clusters);
-        // The supernodes list silent clusters after those with a damaged copy, and that order is kept.
-        sorted.sort_by_key(|cluster| if cluster.is_impaired { u8::MAX } else { self.distance(cluster) });
-        sorted
-    }
-}
-
-impl Locator {
-    async fn measure(self: Arc<Self>, seams: Seams) {
-        let probes = self.state.lock().reported.probes.clone();
-        let near = find_near_sites(&seams, &probes).await;
-        let mut state = self.state.lock();
-        if state.reported.probes == probes {
-            state.measured = near;
-        }
-    }
-}
 
 impl Router {
     pub(super) fn learn_location(&self, reply: &HelloReply) {
@@ -179,7 +105,7 @@ mod tests {
 
     use super::*;
     use crate::routing::home::Home;
-    use crate::settings::Settings;
+    use crate::settings::{Seams, Settings};
 
     /// Counts the attempts to connect, and answers none.
     #[derive(Default)]
@@ -214,45 +140,5 @@ mod tests {
             assert!(seams.clock.now().since(begun) < 2 * MEASURE_WAIT_MAX);
             assert_eq!(silence.0.load(Ordering::Relaxed), usize::from(!has_home));
         }
-    }
-
-    fn order(state: &State, impaired: &str) -> String {
-        let cluster = |name: &str, site: &str| ClusterLocation {
-            name: name.to_owned(),
-            site: site.to_owned(),
-            is_impaired: name == impaired,
-            ..ClusterLocation::default()
-        };
-        let clusters = [cluster("alpha", "paris"), cluster("gamma", "lyon"), cluster("beta", "lyon")];
-        Vec::from_iter(state.sort(&clusters).iter().map(|cluster| cluster.name.as_str())).join(" ")
-    }
-
-    fn in_beta() -> ClientLocation {
-        ClientLocation { cluster: "beta".to_owned(), site: "lyon".to_owned(), ..ClientLocation::default() }
-    }
-
-    #[test]
-    fn healthy_clusters_come_first_then_own_cluster_then_own_site() {
-        let mut state = State::default();
-        assert_eq!(order(&state, ""), "alpha gamma beta");
-        state.learn(in_beta());
-        assert_eq!(order(&state, ""), "beta gamma alpha");
-        assert_eq!(order(&state, "beta"), "gamma alpha beta");
-        state.learn(ClientLocation { needs_login: true, ..ClientLocation::default() });
-        assert_eq!(state.site(), "lyon");
-    }
-
-    #[test]
-    fn measured_sites_count_until_the_supernodes_know_the_machine() {
-        let mut state = State::default();
-        state.learn(ClientLocation { probes: vec![SiteProbe::default()], ..ClientLocation::default() });
-        state.measured.insert("lyon".to_owned());
-        assert_eq!(order(&state, ""), "gamma beta alpha");
-        assert_eq!(state.site(), "lyon");
-        state.measured.insert("nice".to_owned());
-        assert_eq!(state.site(), "");
-        state.learn(ClientLocation { site: "paris".to_owned(), ..ClientLocation::default() });
-        assert_eq!(order(&state, ""), "alpha gamma beta");
-        assert_eq!(state.site(), "paris");
     }
 }

@@ -18,6 +18,7 @@ mod home;
 mod key_login;
 mod levels;
 mod location;
+mod locator;
 mod login_pools;
 mod members;
 mod node_health;

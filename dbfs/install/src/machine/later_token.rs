@@ -5,15 +5,23 @@
 
 use cli::context::Context;
 use cli::output::failure::Failure;
-use client::machines::ServerRole;
+use client::machines::{MachineKey, ServerRole};
 use proto::error::ErrorCode;
 
+use super::data_dir::DataDir;
 use super::join::{Inviter, digest_of};
-use super::setup::Machine;
+use super::record::Record;
+use super::settings::Settings;
 use super::{master_key, roles};
 
-pub(super) async fn add_roles(context: &Context, inviter: &Inviter, machine: &mut Machine) -> Result<(), Failure> {
-    let Machine { data, record, key, settings, .. } = machine;
+pub(super) async fn add_roles(
+    context: &Context,
+    inviter: &Inviter,
+    data: &DataDir,
+    record: &mut Record,
+    key: &MachineKey,
+    settings: &Settings,
+) -> Result<(), Failure> {
     let mut membership = match inviter.client.machines().add_roles(&inviter.token, key).await {
         Ok(membership) => membership,
         Err(error) if error.error_code() == ErrorCode::Config => return Err(error.into()),

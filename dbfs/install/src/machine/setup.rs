@@ -333,7 +333,10 @@ async fn join_again(
     if has_key {
         let report = join::bare_report(record, &machine.settings, &machine.key);
         match inviter.client.machines().check_in(&report, None).await {
-            Ok(_) => return later_token::add_roles(context, &inviter, machine).await,
+            Ok(_) => {
+                let Machine { data, record, key, settings, .. } = machine;
+                return later_token::add_roles(context, &inviter, data, record, key, settings).await;
+            }
             Err(error) if error.error_code() == ErrorCode::MachineUnknown => {}
             Err(error) => {
                 later_token::warn_unused(context, &Failure::from(error).message);

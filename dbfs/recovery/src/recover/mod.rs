@@ -1,12 +1,12 @@
 //! `dbfs node recover`: makes a working group from one surviving member.
 //!
-//! This file has the forms for stopped servers, which rebuild every group that they are given. [`running`] has the form
-//! for a machine whose `dbfs server` runs.
+//! This file has the arguments and the steps that all forms share. [`command`] has the forms for stopped servers, and
+//! [`running`] has the form for a machine whose `dbfs server` runs.
 
+mod command;
 mod running;
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -22,6 +22,7 @@ use proto::error::ErrorCode;
 use serde::Serialize;
 
 use crate::stopped::{Server, commit_rebuild, group_failure};
+pub(crate) use command::run;
 
 /// Makes a working group from one surviving supernode or node, after the majority is lost.
 #[derive(Clone, Debug, clap::Args)]
@@ -122,45 +123,6 @@ impl Args {
     }
 }
 
-pub(super) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    let Some(file) = &args.config else { return Box::pin(recover_machine(context, &args)).await };
-    let servers = Server::load(context, file, &args.set, args.group.as_slice())?;
-    let [server] = servers.as_slice() else {
-        let message = format!("{} configures {} matching servers", file.display(), servers.len());
-        return Err(Failure::usage(message).hint("use the survivor's configuration, and select one role with --group"));
-    };
-    let outcome = recover(context, server, &[], args.dry_run).await?;
-    context.console.answer(&outcome, || outcome.describe_stopped())
-}
-
-/// Recovers each group from the machine's member with the latest log.
-async fn recover_machine(context: &Context, args: &Args) -> Result<(), Failure> {
-    let machine = LocalMachine::find(context, args.data.as_deref()).ok_or_else(|| {
-        Failure::usage("cannot find a `dbfs server` on this machine")
-            .hint("name its directory with --data, or the configuration of another server with --config")
-    })?;
-    if machine.is_running() {
-        return Box::pin(running::run(context, &machine, args)).await;
-    }
-    let machine = machine.open_stopped(context)?;
-    let servers = Server::of_machine(&machine.configs, args.group.as_slice());
-    if servers.is_empty() {
-        return Err(no_such_member());
-    }
-    let mut plan = Vec::new();
-    for group in BTreeSet::from_iter(servers.iter().map(|server| &server.group)) {
-        let members = Vec::from_iter(servers.iter().filter(|server| server.group == *group));
-        plan.push(rank(context, &members, Others::Stopped).await?);
-    }
-    for members in plan {
-        if let Some((survivor, followers)) = members.split_first() {
-            let outcome = recover(context, survivor, followers, args.dry_run).await?;
-            context.console.item(&outcome, || outcome.describe_stopped())?;
-        }
-    }
-    Ok(())
-}
-
 fn no_such_member() -> Failure {
     Failure::usage("the machine has no such member").hint("check --group, and mount its disks")
 }
@@ -193,18 +155,6 @@ async fn open(context: &Context, server: &Server, others: Others) -> Result<Stop
 
 async fn prepare(context: &Context, server: &Server, others: Others) -> Result<Rebuild, Failure> {
     open(context, server, others).await?.prepare(None).await.map_err(group_failure)
-}
-
-/// Recovers the group of the stopped `server`, after asking.
-async fn recover(context: &Context, server: &Server, followers: &[&Server], dry_run: bool) -> Result<Outcome, Failure> {
-    let rebuild = prepare(context, server, Others::Stopped).await?;
-    let outcome = Outcome::of(&server.group, &rebuild, dry_run);
-    warn_of_loss(&context.console, &outcome);
-    if !dry_run {
-        context.confirm(format!("Make {} the only member of {}?", outcome.node, outcome.group)).await?;
-        commit(context, server, followers, rebuild).await?;
-    }
-    Ok(outcome)
 }
 
 fn warn_of_loss(console: &Console, outcome: &Outcome) {

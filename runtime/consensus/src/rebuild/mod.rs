@@ -9,7 +9,6 @@ mod staging;
 mod survey;
 
 use std::io;
-use std::time::Duration;
 
 use common::encryption::MasterKeys;
 use common::ids::{ClusterId, LogIndex, NodeId};
@@ -26,10 +25,8 @@ use crate::settings::Settings;
 use crate::timeline::Timeline;
 use crate::transport::SeedClient;
 use staging::{Source, StagedTimeline};
+use survey::ANSWER_WAIT_MAX;
 pub use survey::{RunningMember, Survey};
-
-/// The timeout for checking whether other members are still running.
-const ANSWER_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// [`staging::stage`], instantiated for the layer's state machine.
 type Stager = fn(&Settings, &DataDir, &Source) -> io::Result<StagedTimeline>;

@@ -2,15 +2,18 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use common::ids::LogIndex;
 use proto::raft::v1::DescribeReply;
 
-use super::ANSWER_WAIT_MAX;
 use crate::error::Error;
 use crate::member::fence;
 use crate::settings::Settings;
 use crate::transport::SeedClient;
+
+/// The timeout for checking whether other members are still running.
+pub(super) const ANSWER_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The members that have answered on the group's latest timeline.
 #[derive(Debug, Default)]
