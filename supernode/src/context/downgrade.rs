@@ -26,7 +26,16 @@ pub(super) fn downgrade(command: &mut Command, level: FeatureLevel) {
                 kept.chunk_bytes = 0;
             }
         }
+        Command::RegisterCluster(register) => downgrade_members(&mut register.members, level),
         _ => {}
+    }
+}
+
+pub(super) fn downgrade_members(members: &mut [log::Member], level: FeatureLevel) {
+    if level < levels::SITES {
+        for member in members {
+            member.host.clear();
+        }
     }
 }
 
@@ -44,7 +53,9 @@ mod tests {
         };
         let closing = proto::mounts::v1::RegisterRequest { closed_removals: vec![1], ..Default::default() };
         let renewal = log::ChangeMounts { change: Some(MountChange::Register(closing)), ..Default::default() };
+        let member = log::Member { host: "a1".into(), ..Default::default() };
         for original in [
+            Command::RegisterCluster(log::RegisterCluster { members: vec![member], ..Default::default() }),
             Command::ChangeMounts(renewal),
             deletion_of_part(),
             Command::Publish(log::Publish { items: vec![item], ..Default::default() }),

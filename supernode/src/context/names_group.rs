@@ -18,7 +18,7 @@ use proto::rights::BUCKETS_PER_USER_MAX;
 use rusqlite::Connection;
 use server::admission::busy;
 
-use crate::context::downgrade::downgrade;
+use crate::context::downgrade::{downgrade, downgrade_members};
 use crate::context::memory::refused_writes::RefusedWrites;
 use crate::context::proposal_clock::{ProposalClock, ProposalDate};
 use crate::context::recalls::Recalls;
@@ -194,6 +194,12 @@ impl NamesGroup {
     /// Errors: the command was refused, or the group failed, in which case the outcome may be unknown.
     pub(crate) async fn propose(&self, body: Command, dedupe: Option<log::Dedupe>) -> Result<Reply, RpcError> {
         reply_body(self.propose_from(None, body, dedupe).await?)
+    }
+
+    /// A cluster's `members` as a proposal would store them, so that they can be compared with the stored ones.
+    pub(crate) fn storable_members(&self, mut members: Vec<log::Member>) -> Vec<log::Member> {
+        downgrade_members(&mut members, self.group.level());
+        members
     }
 
     /// Like [`NamesGroup::propose`], with the `source` for the audit log. A refusal is returned as a reply.

@@ -35,7 +35,6 @@ use crate::model::clusters::overview::Overview;
 use crate::model::clusters::{founding, site};
 use crate::model::counter::PATCH_BYTES;
 use crate::model::error::ApplyError;
-use crate::model::levels;
 use crate::model::uploads::session;
 use crate::stores::api::heartbeat;
 use crate::uploads;
@@ -171,7 +170,7 @@ async fn register(
         Ok((known, site))
     };
     let (known, site) = context.read_local(query).await?;
-    let members = members(status, context.group.level());
+    let members = context.storable_members(members(status));
     if let Some(retired) = known.as_ref().filter(|known| known.retired) {
         return Err(Refusal::retired(&retired.name).into());
     }
@@ -229,7 +228,7 @@ async fn check_founder(call: &Call, status: &ClusterStatus) -> Result<(), RpcErr
         .hint(format!("choose another name, or run `dbfs node decommission --host {founder} --force`")))
 }
 
-fn members(status: &ClusterStatus, level: FeatureLevel) -> Vec<log::Member> {
+fn members(status: &ClusterStatus) -> Vec<log::Member> {
     let known = status.nodes.iter().filter_map(|node| node.member.as_ref());
     let mut members: Vec<log::Member> = known
         .map(|member| log::Member {
@@ -237,7 +236,7 @@ fn members(status: &ClusterStatus, level: FeatureLevel) -> Vec<log::Member> {
             control: member.control.clone(),
             data: member.data.clone(),
             public_keys: member.public_keys.clone(),
-            host: if level >= levels::SITES { member.host.clone() } else { String::new() },
+            host: member.host.clone(),
         })
         .collect();
     members.sort_by_key(|member| member.node_id);
