@@ -103,7 +103,7 @@ impl Peers {
 }
 
 impl Peer {
-    /// What another node needs for [`Peers::update_location`].
+    /// The argument that another node needs for [`Peers::update_location`].
     pub(crate) fn location(&self) -> ClusterLocation {
         let members = self.group.order(false).into_iter().map(|control| Endpoint { control, ..Endpoint::default() });
         ClusterLocation {

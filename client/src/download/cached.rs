@@ -20,7 +20,7 @@ pub(super) struct CacheCollector(Arc<Mutex<Vec<u8>>>);
 /// Looks up `version` in the shared cache. On a hit, sets the version's content. On a miss, returns a collector.
 pub(super) async fn look_up(version: &mut Version) -> Option<CacheCollector> {
     let is_cached = version.content.is_none() && (1..=CACHED_BYTES_MAX).contains(&version.size);
-    // Nothing tells in which site Redis is.
+    // The site of Redis is unknown.
     let cache = version.router.shared_cache.as_ref().filter(|_| is_cached && !has_place(&version.ticket.latest()))?;
     let found = cache.look_up(key(version)).await;
     version.router.report_cache_use(REPORT_PERIOD);

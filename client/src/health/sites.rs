@@ -9,7 +9,7 @@ use common::{address, human};
 
 use super::machines::answers;
 use super::{CHECK_CLUSTER, Health, Problem, voters};
-use crate::names::{ClusterState, DomainKind, FailureDomain, Report};
+use crate::names::{ClusterState, DomainKind, FailureDomain, Member, Report};
 use crate::status::QuorumDependency;
 
 const SPREAD_VOTERS: &str = "spread the voters over three sites: see \"What may fail\" in \
@@ -127,11 +127,15 @@ pub(super) fn check(report: &Report, found: &mut Vec<Problem>) {
     found.splice(..0, outages.into_iter().chain(risk));
 }
 
-/// The beginnings of the problems that the outage of `domain` explains.
+fn silent_supernodes<'a>(report: &'a Report, domain: &FailureDomain) -> Vec<&'a Member> {
+    report.names.members.iter().filter(|it| domain.supernodes.contains(&it.name) && !answers(it)).collect()
+}
+
+/// The text prefixes of the problems that the outage of `domain` explains.
 fn explained_subjects(report: &Report, domain: &FailureDomain) -> Vec<String> {
     let mut subjects = Vec::new();
     let mut hosts = BTreeSet::new();
-    for member in report.names.members.iter().filter(|it| domain.supernodes.contains(&it.name) && !answers(it)) {
+    for member in silent_supernodes(report, domain) {
         subjects.push(format!("supernode {} ", member.name));
         hosts.insert(member.host.as_str());
     }
@@ -176,7 +180,7 @@ fn describe_silence(report: &Report, domain: &FailureDomain) -> String {
     if domain.kind == DomainKind::Site {
         parts.extend(domain.clusters.iter().map(|name| format!("cluster {name}")));
     }
-    let silent = report.names.members.iter().filter(|it| domain.supernodes.contains(&it.name) && !answers(it)).count();
+    let silent = silent_supernodes(report, domain).len();
     if silent > 0 {
         parts.push(human::count(silent as u64, "silent supernode"));
     }

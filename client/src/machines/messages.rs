@@ -61,7 +61,7 @@ impl fmt::Display for ServerRole {
     }
 }
 
-/// What an invitation permits.
+/// The roles, the cluster and the site that an invitation grants.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct InvitationTerms {
     /// How long the token is valid: 1 second to 30 days.

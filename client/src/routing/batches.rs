@@ -190,7 +190,8 @@ async fn put_files(router: &Router, request: names::PutFilesRequest) -> Outcomes
         }
         reply => reply?,
     };
-    let (durability, places) = (reply.durability.unwrap_or_default(), Arc::from(reply.places));
+    let durability = reply.durability.unwrap_or_default();
+    let places = Arc::from(reply.places);
     let stored = |outcome| Ok(StoredFile { outcome, durability, places: Arc::clone(&places) });
     Ok(reply.outcomes.into_iter().map(stored).collect())
 }

@@ -1,4 +1,4 @@
-//! What a client knows about its location, from the supernodes and from its own measurements.
+//! The client's location, as the supernodes report it and as the client measures it.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};

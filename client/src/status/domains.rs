@@ -1,4 +1,4 @@
-//! What the loss of each site and each cluster would cost. The supernodes work it out.
+//! The effects of losing each site and each cluster, as the supernodes compute them.
 
 use std::fmt;
 

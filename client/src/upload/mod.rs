@@ -155,14 +155,8 @@ async fn store_with_failover(
 ) -> Result<UploadDetails, Error> {
     let mut failovers = 0;
     loop {
-        // An upload from a stream reuses no chunks of the previous version, because the stream cannot be reread if the
-        // cluster later asks for a skipped chunk.
-        let base = match scope == SendScope::Changes && input.repeatable().is_some() {
-            true => options.shutdown.guard(Box::pin(BaseVersion::find(router, path))).await.flatten(),
-            false => None,
-        };
-        let stored = Box::pin(store_in_cluster(router, (input.clone(), base, scope), &mut key, path, options, resumed));
-        let error = match stored.await {
+        let outcome = Box::pin(store_in_cluster(router, input.clone(), scope, &mut key, path, options, resumed)).await;
+        let error = match outcome {
             Err(error) if error.is_cluster_unreachable() && failovers < FAILOVERS_MAX => error,
             outcome => return outcome,
         };
@@ -182,7 +176,9 @@ async fn store_with_failover(
 /// Describes `input` for the request that opens the upload, including the preferred chunk size and cluster.
 fn describe_input(
     router: &Router,
-    (input, base, scope): (&Input, Option<&BaseVersion>, SendScope),
+    input: &Input,
+    base: Option<&BaseVersion>,
+    scope: SendScope,
     resumed: Option<&ResumedUpload>,
 ) -> UploadHints {
     let expected = input.upload_hints();
@@ -206,15 +202,22 @@ fn describe_input(
 /// of the session.
 async fn store_in_cluster(
     router: &Arc<Router>,
-    (mut input, base, scope): (Input, Option<Arc<BaseVersion>>, SendScope),
+    mut input: Input,
+    scope: SendScope,
     key: &mut UploadKey,
     path: &RemotePath,
     options: &UploadOptions,
     resumed: Option<&ResumedUpload>,
 ) -> Result<UploadDetails, Error> {
+    // An upload from a stream reuses no chunks of the previous version, because the stream cannot be reread if the
+    // cluster later asks for a skipped chunk.
+    let base = match scope == SendScope::Changes && input.repeatable().is_some() {
+        true => options.shutdown.guard(Box::pin(BaseVersion::find(router, path))).await.flatten(),
+        false => None,
+    };
     let mut lost = 0;
     let (receipt, session) = loop {
-        let expected = describe_input(router, (&input, base.as_deref(), scope), resumed);
+        let expected = describe_input(router, &input, base.as_deref(), scope, resumed);
         let opening = Box::pin(session::open(router, *key, path, expected, options));
         let opened = options.shutdown.guard(opening).await.unwrap_or(Err(Error::Interrupted));
         let opened = opened.map_err(|error| failed_upload::open_error(error, *key, path, options))?;
@@ -239,7 +242,7 @@ async fn store_in_cluster(
         }
         let again = input.repeatable().filter(|_| expected.repeatable && lost < SESSIONS_LOST_MAX);
         let (source, sealed) = (input.repeatable(), OnceLock::new());
-        let work = Box::pin(send_and_seal(&session, (input, base.clone()), options, known, &sealed));
+        let work = Box::pin(send_and_seal(&session, input, base.clone(), options, known, &sealed));
         let cause = match (options.shutdown.guard(work).await, again) {
             (Some(Ok(receipt)), _) => break (receipt, session),
             (Some(Err(error)), Some(again)) if is_session_lost(&error) => {
@@ -270,7 +273,8 @@ fn is_session_lost(error: &Error) -> bool {
 
 async fn send_and_seal(
     session: &Arc<OpenedUpload>,
-    (input, base): (Input, Option<Arc<BaseVersion>>),
+    input: Input,
+    base: Option<Arc<BaseVersion>>,
     options: &UploadOptions,
     known: BTreeMap<u32, Receipt>,
     sealed: &OnceLock<Content>,

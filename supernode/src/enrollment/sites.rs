@@ -30,7 +30,7 @@ pub(super) fn describe(kind: &str, name: &str) -> String {
 }
 
 /// Fails unless `wanted` is empty or the `stored` site of `cluster`. A site from a configuration may have upper case.
-pub(super) fn check_same(cluster: &str, stored: &str, wanted: &str) -> Result<(), ApplyError> {
+fn check_same(cluster: &str, stored: &str, wanted: &str) -> Result<(), ApplyError> {
     if wanted.is_empty() || wanted.eq_ignore_ascii_case(stored) {
         return Ok(());
     }

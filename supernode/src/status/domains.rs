@@ -1,5 +1,5 @@
-//! Works out what the loss of each cluster and each site would cost: votes of the supernodes, files and key-value
-//! stores. The status and the metrics both show this result. Performs no I/O.
+//! Computes the cost of losing each cluster and each site: votes of the supernodes, files and key-value stores.
+//! The status and the metrics both show this result. Performs no I/O.
 //!
 //! The files are counted from the tables, so a new leader knows them without any report from a cluster that is down.
 

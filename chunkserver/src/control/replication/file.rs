@@ -36,7 +36,7 @@ use crate::peers::{Peer, transfer_error};
 /// How long no bytes may arrive from a copy's sources before the copy checks that one of them answers.
 const SOURCE_CHECK_PERIOD: Duration = Duration::from_secs(2);
 
-/// What all copies of one leadership share.
+/// The state that all copies of one leadership share.
 #[derive(Clone)]
 pub(super) struct CopyContext {
     pub(super) puller: Arc<Puller>,

@@ -105,7 +105,7 @@ impl Puller {
         self.pulls.lock().is_empty()
     }
 
-    /// Cancels the pulls whose leader has lost interest or has died.
+    /// Cancels the pulls about which the leader has stopped asking.
     pub(super) fn cancel_forgotten(&self) {
         let now = self.links.cluster.clock.now();
         self.pulls.lock().retain(|_, pull| now.since(pull.asked) < UNASKED_MAX);

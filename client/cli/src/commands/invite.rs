@@ -69,7 +69,7 @@ struct KnownCluster {
     is_abandoned: bool,
 }
 
-pub(crate) fn parse_role(text: &str) -> Result<ServerRole, &'static str> {
+pub(super) fn parse_role(text: &str) -> Result<ServerRole, &'static str> {
     let found = ServerRole::ALL.into_iter().find(|role| role.to_string().eq_ignore_ascii_case(text.trim()));
     found.ok_or("the roles are supernode, chunkserver and gateway")
 }

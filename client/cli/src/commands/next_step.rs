@@ -1,4 +1,4 @@
-//! Tells the operator what to type next, while an installation recovers from the loss of machines or clusters.
+//! Prints the operator's next commands while an installation recovers from the loss of machines or clusters.
 //!
 //! The steps are derived from the status, so they are right in whatever order the commands ran. The command that asks
 //! has already succeeded, so a failure here only shortens the advice.
@@ -78,7 +78,7 @@ fn silent_clusters(report: &Report) -> Vec<&str> {
     report.clusters.iter().filter(is_silent).map(|cluster| cluster.name.as_str()).collect()
 }
 
-/// What to do about the clusters that do not report, if there are any.
+/// `None` if no cluster is known to be silent.
 pub fn advise_on_silent_clusters(report: &Report) -> Option<String> {
     let silent = silent_clusters(report);
     let names = silent.join(" ");

@@ -64,7 +64,7 @@ impl FrameReader {
         self.kept = None;
     }
 
-    /// Makes the next read begin with the first byte. Returns false if that is no longer possible.
+    /// Makes the next read begin with the first byte. Returns false if the earlier frames are not kept.
     pub(super) fn rewind(&mut self) -> bool {
         let Some(mut frames) = self.kept.as_mut().map(std::mem::take) else { return false };
         frames.extend(self.take_frame());

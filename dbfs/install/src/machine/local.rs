@@ -72,7 +72,7 @@ impl LocalMachine {
     }
 
     pub fn has_supernode(&self) -> bool {
-        self.0.record().is_ok_and(|record| record.of_role(ServerRole::Supernode).next().is_some())
+        self.0.record().is_ok_and(|record| record.has_process(ServerRole::Supernode))
     }
 
     pub(crate) fn ca_file(&self) -> PathBuf {

@@ -37,7 +37,7 @@ pub(super) async fn defer_supernode(
     settings: &Settings,
     membership: &mut Membership,
 ) -> Option<String> {
-    let has_supernode = record.of_role(ServerRole::Supernode).next().is_some();
+    let has_supernode = record.has_process(ServerRole::Supernode);
     if has_supernode || settings.base.encryption.is_set() || !membership.roles.contains(&ServerRole::Supernode) {
         return None;
     }

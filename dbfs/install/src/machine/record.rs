@@ -31,7 +31,7 @@ pub(super) struct Record {
     /// Whether the machine has not seen its cluster register yet. Only the founder's first node may then run.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) awaits_cluster: bool,
-    /// The value of `--site` until the machine has joined, and then a copy of what the supernodes have stored.
+    /// The value of `--site` until the machine has joined, and then a copy of the site on the supernodes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) site: String,
     /// A copy of the roles that the supernodes have stored.
@@ -190,6 +190,10 @@ impl Record {
         self.processes.iter().filter(move |process| process.role == role)
     }
 
+    pub(super) fn has_process(&self, role: ServerRole) -> bool {
+        self.of_role(role).next().is_some()
+    }
+
     /// The directory with the identity and the chunks of `process`.
     pub(super) fn directory_of(&self, process: &Process, data_dir: &Path) -> PathBuf {
         self.disk_of(process).map_or_else(|| data_dir.to_owned(), Disk::directory).join(&process.name)
@@ -258,7 +262,7 @@ impl Record {
             self.cluster.clone_from(&membership.cluster);
         }
         // A machine that has seen its cluster never waits or founds again, even if an older backup is restored.
-        let is_new = self.awaits_cluster || self.of_role(ServerRole::Chunkserver).next().is_none();
+        let is_new = self.awaits_cluster || !self.has_process(ServerRole::Chunkserver);
         let has_nodes = membership.peers.iter().any(|peer| peer.role == ServerRole::Chunkserver);
         let is_unfounded = membership.awaits_cluster || !has_nodes;
         self.awaits_cluster = is_new && is_unfounded && self.roles.contains(&ServerRole::Chunkserver);

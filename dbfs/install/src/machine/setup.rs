@@ -358,8 +358,7 @@ async fn replace_key(context: &Context, inviter: &Inviter, machine: &mut Machine
         return Err(Failure::of(ErrorCode::JoinToken, "the token does not grant the roles that this machine has")
             .hint(format!("run `dbfs invite --roles {}{cluster}`", ServerRole::join(&record.roles))));
     }
-    let gains_supernode =
-        expected.roles.contains(&ServerRole::Supernode) && record.of_role(ServerRole::Supernode).next().is_none();
+    let gains_supernode = expected.roles.contains(&ServerRole::Supernode) && !record.has_process(ServerRole::Supernode);
     if gains_supernode && !machine.settings.base.encryption.is_set() {
         master_key::check_unencrypted(context, &inviter.supernode, &inviter.ca_pem).await?;
     }

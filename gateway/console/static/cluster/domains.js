@@ -1,4 +1,4 @@
-// Shows what the loss of each site and each cluster would cost.
+// Shows the effects of losing each site and each cluster.
 
 import { badge } from "../ui/feedback.js";
 import { capitalize, count } from "../ui/format.js";

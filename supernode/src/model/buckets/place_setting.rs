@@ -12,7 +12,7 @@ use rusqlite::Connection;
 use crate::core::place::Place;
 use crate::core::refusal::Refusal;
 use crate::model::clusters::condition::ClusterCondition;
-use crate::model::clusters::{cache_rule, place, scan};
+use crate::model::clusters::{cache_rule, place, scan, spread};
 use crate::model::levels;
 
 /// Checks that each name of `place` is that of one of `clusters`, or of its site.
@@ -25,7 +25,7 @@ pub(super) fn check_names(place: &Place, clusters: &[ClusterCondition]) -> Resul
 
 /// Checks that `place` has `wanted` clusters that are not draining.
 pub(super) fn check_size(place: &Place, wanted: u32, clusters: &[ClusterCondition]) -> Result<(), Refusal> {
-    let usable = clusters.iter().filter(|it| !it.draining && place.allows(&it.name, &it.site)).count();
+    let usable = spread::usable(clusters, place).len();
     if place.is_anywhere() || usable >= wanted as usize {
         return Ok(());
     }

@@ -25,7 +25,7 @@ impl AllowedClusters {
             return Ok(Self::default());
         }
         let mut clusters = condition::all(tables)?;
-        clusters.retain(|cluster| place.allows(&cluster.name, &cluster.site));
+        clusters.retain(|cluster| cluster.is_in(&place));
         Ok(Self {
             place,
             ids: clusters.iter().map(|cluster| cluster.id).collect(),

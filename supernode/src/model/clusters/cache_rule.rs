@@ -37,7 +37,7 @@ impl CacheRule {
 pub(crate) fn record_change(tables: &Connection, old: &Place, new: &Place) -> rusqlite::Result<()> {
     let revision = PLACE_REVISION.next(tables)?;
     for cluster in condition::all(tables)? {
-        if old.allows(&cluster.name, &cluster.site) && !new.allows(&cluster.name, &cluster.site) {
+        if cluster.is_in(old) && !cluster.is_in(new) {
             let statement = "INSERT OR REPLACE INTO cache_resets (cluster, revision) VALUES (?1, ?2)";
             row::execute(tables, statement, (sql(cluster.number), sql(revision)))?;
         }

@@ -150,7 +150,7 @@ impl Overview {
         without_target.map(|total| total.draining).sum()
     }
 
-    /// The sum of the departures that `matches`.
+    /// The sum of the departures for which `matches` is true.
     pub(crate) fn departing(&self, matches: impl Fn(&departure::Total) -> bool) -> Amount {
         let totals = || self.departures.iter().filter(|total| matches(total));
         Amount { files: totals().map(|total| total.files).sum(), bytes: totals().map(|total| total.bytes).sum() }

@@ -91,7 +91,7 @@ pub(crate) fn verifies_copies(tables: &Connection) -> rusqlite::Result<bool> {
     Ok(level_of_tables(tables)? >= levels::VERIFIED_COPIES)
 }
 
-/// A version, and what the tables say about it.
+/// A version, and the rows that decide its next step.
 struct Case {
     id: VersionId,
     file: StoredFile,
@@ -136,7 +136,7 @@ impl Plan<'_> {
     }
 }
 
-/// What must be known before the surplus locations of a version are released.
+/// The checks that must pass before the surplus locations of a version are released.
 #[derive(Default)]
 pub(crate) struct Verification {
     /// The locations that must be read. Empty if no release is due.

@@ -1,4 +1,4 @@
-//! Tests what the loss of a site, a cluster or a zone means for the content and the quorum.
+//! Tests the effects of losing a site, a cluster or a zone on the content and the quorum.
 
 use super::*;
 use crate::machine::fixture::TestGroup;
