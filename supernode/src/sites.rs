@@ -84,9 +84,15 @@ impl Topology {
         Sites { of_members, rank, remote }
     }
 
+    /// The failure domain of the cluster or site `name`, in any case of letters. Any other name is its own domain.
+    fn resolve<'a>(&'a self, name: &'a str) -> &'a str {
+        let is_named = |it: &&LocatedCluster| it.name.eq_ignore_ascii_case(name) || it.site.eq_ignore_ascii_case(name);
+        self.clusters.iter().find(is_named).map_or(name, LocatedCluster::domain)
+    }
+
     fn site_of<'a>(&'a self, member: &'a Member) -> Option<&'a str> {
         if !member.site.is_empty() {
-            return Some(&member.site);
+            return Some(self.resolve(&member.site));
         }
         if let Some(domain) = self.machines.get(&member.host) {
             return Some(domain);
@@ -133,6 +139,14 @@ mod tests {
         let sites = topology("paris").locate(&members);
         assert_eq!(Vec::from_iter(sites.of_members.into_values()), ["nice", "beta", "paris", "beta", "", ""]);
         assert_eq!(sites.remote, BTreeSet::from([1, 5, 6].map(NodeId::new)));
+    }
+
+    #[test]
+    fn configured_site_may_name_a_cluster_and_ignores_case() {
+        let mut members = [member(1, "x"), member(2, "y")];
+        members[0].record.site = "Paris".into();
+        members[1].record.site = "alpha".into();
+        assert_eq!(Vec::from_iter(topology("paris").locate(&members).of_members.into_values()), ["paris", "paris"]);
     }
 
     #[test]

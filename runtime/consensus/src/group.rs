@@ -342,12 +342,6 @@ impl<M: Machine> Group<M> {
         self.inner.proposer.member_view.status()
     }
 
-    /// The term and the index of the last entry in this member's log, which need not be committed.
-    pub fn last_entry(&self) -> (u64, LogIndex) {
-        let last = self.inner.log.last().as_ref().map(crate::engine::log_id_to_schema).unwrap_or_default();
-        (last.term, LogIndex::new(last.index))
-    }
-
     /// This member's counters and gauges.
     pub fn figures(&self) -> GroupFigures {
         let Inner { log, state, proposals, space, .. } = &*self.inner;
