@@ -52,9 +52,9 @@ fn new_place_takes_the_history_the_trash_snapshots_and_parts() {
 
 #[test]
 fn oldest_file_leaves_a_nearly_full_cluster_for_another_of_its_site() {
-    let overrides =
+    const OVERRIDES: [(&str, &str); 2] =
         [("DBFS__SUPERNODE__PLACEMENT__REBALANCE_PERCENT", "20"), ("DBFS__CHUNKSERVER__STORE__RESERVE_BYTES", "16MiB")];
-    let mut sites = Sites::start(2, 1, &overrides);
+    let mut sites = Sites::start(2, 1, &OVERRIDES);
     sites.run("bucket set admin --place alpha").ok();
     for number in 0..16 {
         sites.upload(&format!("/admin/{number}"), 1 << 20);
