@@ -7,6 +7,7 @@ use proto::names_log::v1::change_access::Change;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
 
+use crate::backups::adopt::tests::rebuild;
 use crate::core::refusal::Refusal;
 use crate::machine::fixture::{TestGroup, ok, only};
 use crate::model::buckets::config;
@@ -118,6 +119,21 @@ fn only_clusters_that_leave_a_place_reset_their_caches() {
     assert_eq!(rule.allowed.ids, [cluster_named(&group, "beta").id]);
     group.set_bucket(place(""));
     assert_eq!(resets(&group), [1, 0, 2]);
+}
+
+#[test]
+fn rebuild_resets_the_caches_outside_a_place_and_reuses_no_revision() {
+    for has_place in [false, true] {
+        let mut group = group();
+        if has_place {
+            group.set_bucket(place("lyon"));
+        }
+        rebuild(&group, true);
+        let lost = raft_server::recovery::end_of_lost_ids(&group.tables).unwrap();
+        assert_eq!(resets(&group), [if has_place { lost + 1 } else { 0 }, 0, 0]);
+        group.set_bucket(place("beta"));
+        assert_eq!(resets(&group).map(|revision| revision > lost), [true, false, true]);
+    }
 }
 
 #[test]

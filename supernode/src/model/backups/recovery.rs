@@ -13,7 +13,7 @@ use crate::model::backups::origin;
 use crate::model::buckets::kv_store;
 use crate::model::changes::feed;
 use crate::model::clusters::cluster::{self, ClusterNumber};
-use crate::model::clusters::{held, location, scan};
+use crate::model::clusters::{cache_rule, held, location, scan};
 use crate::model::counter::{
     self, AUDIT, BUCKET, LOCATIONS_IN_DOUBT, REVOCATION, SIGNING_KEY, TRASH, UPLOAD, UPLOADS_CLOSED, UPLOADS_IN_DOUBT,
     USER,
@@ -109,6 +109,7 @@ fn abort_open_uploads(tables: &Connection, now: ClusterTime) -> rusqlite::Result
 fn realign_clusters(tables: &Connection, first: u64) -> rusqlite::Result<()> {
     LOCATIONS_IN_DOUBT.set(tables, 1)?;
     kv_store::mark_earlier(tables, None)?;
+    cache_rule::record_lost_history(tables)?;
     for known in cluster::all(tables)? {
         loss_check::restart(tables, known.number)?;
         // Mark all outcomes as recorded, because clusters do not resend acknowledgements that the rebuild lost.

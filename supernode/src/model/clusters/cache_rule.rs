@@ -4,13 +4,14 @@
 //! empties its caches, and stores nothing for the tickets of earlier revisions (`docs/internals/decisions.md#places`).
 
 use common::ids::BucketId;
+use raft_server::recovery;
 use raft_server::row::{self, sql};
 use rusqlite::Connection;
 
 use crate::core::place::Place;
 use crate::model::clusters::allowed::AllowedClusters;
 use crate::model::clusters::cluster::ClusterNumber;
-use crate::model::clusters::condition;
+use crate::model::clusters::{condition, place, spread};
 use crate::model::counter::PLACE_REVISION;
 use crate::model::levels;
 use crate::model::upgrade::added::AddedAt;
@@ -35,12 +36,22 @@ impl CacheRule {
 
 /// Begins a revision, and resets the caches of the clusters that `old` allows and `new` does not.
 pub(crate) fn record_change(tables: &Connection, old: &Place, new: &Place) -> rusqlite::Result<()> {
+    // A node skips a reset whose revision it has seen, even in a history that a rebuild has lost.
+    PLACE_REVISION.raise(tables, recovery::end_of_lost_ids(tables)?)?;
     let revision = PLACE_REVISION.next(tables)?;
     for cluster in condition::all(tables)? {
         if cluster.is_in(old) && !cluster.is_in(new) {
             let statement = "INSERT OR REPLACE INTO cache_resets (cluster, revision) VALUES (?1, ?2)";
             row::execute(tables, statement, (sql(cluster.number), sql(revision)))?;
         }
+    }
+    Ok(())
+}
+
+/// Resets the caches outside every place, which may have been wider in a lost history.
+pub(crate) fn record_lost_history(tables: &Connection) -> rusqlite::Result<()> {
+    for bucket in spread::buckets_with_place(tables)? {
+        record_change(tables, &Place::default(), &place::of(tables, bucket)?)?;
     }
     Ok(())
 }
