@@ -59,6 +59,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops.start(plan_copies, |it| run_as_leader(it, replication::background::plan));
     loops.start(every(second, "verify_copies"), |it| run_as_leader(it, replication::verify::advance));
     loops.start(every(second, "survey_copies"), |it| run_as_leader(it, replication::survey::advance));
+    loops.start(every(second * 10, "resurvey_copies"), |it| run_as_leader(it, replication::survey::repeat));
     loops.start(every(second * 10, "rebalance"), |it| run_as_leader(it, replication::rebalance::advance));
     let loss_check = every(second, "loss_check").or_on_notify(&context.losses.check_due);
     loops.start(loss_check, |it| run_as_leader(it, losses::background::check));

@@ -1,5 +1,6 @@
 //! Finds out which versions outside their bucket's place were moved to a tier. Those stay, and the others move.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use common::ids::Epoch;
@@ -11,9 +12,9 @@ use server::background::Step;
 
 use crate::context::Context;
 use crate::model::clusters::backlog::{self, Position, TaskKind};
-use crate::model::clusters::cluster;
 use crate::model::clusters::location::Location;
 use crate::model::clusters::reconcile::Reconciler;
+use crate::model::clusters::{cluster, scan};
 use crate::replication::measure;
 
 /// Versions per question and per command.
@@ -61,4 +62,26 @@ pub(crate) async fn advance(context: Arc<Context>, epoch: Epoch) -> Result<Step,
     context.propose_in(epoch, Command::PlanCopies(command)).await?;
     context.copies.backlog_changed.notify_waiters();
     Ok(Step::More)
+}
+
+/// Asks again about one page of the versions that stayed. A cluster restores replicas without telling the supernodes,
+/// for example when an object is damaged, or after a rebuild.
+pub(crate) async fn repeat(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
+    let after = *context.copies.resurveying_after.lock();
+    let now = context.now();
+    let read = move |tables: &Connection| {
+        let reconciler = Reconciler::new(tables, now)?;
+        Ok((scan::tiered_outside_place(tables, &reconciler, after)?, cluster::all(tables)?))
+    };
+    let (page, clusters) = context.scan_local(read).await?;
+    *context.copies.resurveying_after.lock() = page.next;
+    let measurements = measure::ask_all(&context, &clusters, &page.locations).await;
+    let is_restored = |location: &&Location| measurements.get(&location.stored_as).is_some_and(|it| !it.in_tier);
+    let restored = BTreeSet::from_iter(page.locations.iter().filter(is_restored).map(|it| it.version.get()));
+    if !restored.is_empty() {
+        let command = log::PlanCopies { untiered_versions: Vec::from_iter(restored), ..Default::default() };
+        context.propose_in(epoch, Command::PlanCopies(command)).await?;
+        context.copies.backlog_changed.notify_waiters();
+    }
+    Ok(Step::Idle)
 }

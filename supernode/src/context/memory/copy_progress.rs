@@ -41,6 +41,8 @@ pub(crate) struct CopyProgress {
     pub(crate) verifying_from: Mutex<Position>,
     /// Guards the same for the pending surveys.
     pub(crate) surveying_from: Mutex<Position>,
+    /// Guards the version after which the search for restored replicas outside a place continues.
+    pub(crate) resurveying_after: Mutex<VersionId>,
     /// Guards the last round of rebalancing for each nearly full cluster.
     pub(crate) rebalanced: Mutex<BTreeMap<ClusterId, LastRound>>,
     /// Guards the number of bytes that the target clusters received in each recent second.

@@ -362,9 +362,13 @@ impl<'a> Reconciler<'a> {
         self.reconcile(id).map(drop)
     }
 
-    /// Ends the survey of a version. It stays if it `is_in_tier`, and the next scan asks again.
+    /// Ends the survey of a version. It stays if it `is_in_tier`, until a later survey finds its replicas restored.
     pub(crate) fn apply_survey(&self, id: VersionId, is_in_tier: bool) -> rusqlite::Result<()> {
-        let Some(task) = backlog::find(self.tables, id)?.filter(|task| task.need == TaskKind::Survey) else {
+        let task = match backlog::find(self.tables, id)? {
+            None if !is_in_tier => self.reconcile(id)?,
+            task => task,
+        };
+        let Some(task) = task.filter(|task| task.need == TaskKind::Survey) else {
             return Ok(());
         };
         if is_in_tier {

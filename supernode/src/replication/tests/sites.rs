@@ -173,7 +173,7 @@ fn accepting_a_lower_tolerance_ends_the_wait_for_a_large_cluster() {
 }
 
 #[test]
-fn file_in_a_tier_stays_outside_the_place() {
+fn file_in_a_tier_stays_outside_the_place_until_its_replicas_are_restored() {
     let mut world = two_sites();
     let [cold, warm] = ["/ada/cold", "/ada/warm"].map(|path| world.store(0, path));
     let bucket = world.group.bucket("ada").id;
@@ -186,6 +186,17 @@ fn file_in_a_tier_stays_outside_the_place() {
     world.settle(3);
     assert_eq!([cold, warm].map(|file| world.clusters_of(file)), [[number(0)], [number(2)]]);
     assert_eq!(world.overview().files_misplaced(), 0);
+
+    let stayed = |world: &World| {
+        let reconciler = Reconciler::new(&world.group.tables, world.group.time()).unwrap();
+        let page = scan::tiered_outside_place(&world.group.tables, &reconciler, VersionId::default()).unwrap();
+        Vec::from_iter(page.locations.iter().map(|location| location.version.get()))
+    };
+    assert_eq!(stayed(&world), [cold]);
+    world.plan(log::PlanCopies { untiered_versions: vec![cold], ..Default::default() });
+    assert!(stayed(&world).is_empty());
+    world.settle(3);
+    assert_eq!(world.clusters_of(cold), [number(2)]);
 }
 
 #[test]
