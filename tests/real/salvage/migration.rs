@@ -65,10 +65,12 @@ fn no_file_is_copied_until_its_bucket_has_a_place_in_the_target() {
 
     let target = Installation::start(SHAPE);
     let salvage = || target.run(["salvage", source.data().to_str().unwrap(), "--to", "local:/"]);
-    let refused = salvage();
-    assert!(refused.code != 0 && refused.err.contains("lab (lyon)"), "{refused:?}");
+    for refused in [salvage(), salvage()] {
+        assert!(refused.code != 0 && refused.err.contains("lab (lyon)"), "{refused:?}");
+        assert!(refused.err.contains("dbfs bucket create lab --owner admin --place"), "{refused:?}");
+    }
     assert_eq!(target.run(["stat", "/lab/file"]).code, 3);
-    target.run(["bucket", "set", "lab", "--place", "alpha"]).ok();
+    target.run(["bucket", "create", "lab", "--owner", "admin", "--place", "any"]).ok();
     salvage().ok();
     target.run(["stat", "/lab/file"]).ok();
 }

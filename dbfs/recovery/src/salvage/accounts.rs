@@ -4,7 +4,7 @@
 //! Invariants:
 //! - An existing user keeps their password, role and quota, so the administrator's own login keeps working.
 //! - Files never go into a bucket that belongs to another user in the target (P9).
-//! - No file is copied while a bucket lacks the place that it had in the source, or one of the target's.
+//! - No file is copied while a bucket has neither its place from the source nor one that was chosen in the target.
 //! - Quotas and restrictions are set after the files are copied, because older files may violate them.
 
 use cli::output::failure::Failure;
@@ -34,6 +34,28 @@ pub(super) struct Accounts<'a> {
     buckets: Vec<BucketDetails>,
     /// The source's key-value stores. Their buckets are left out, so that the stores can be created in the target.
     stores: Vec<String>,
+}
+
+/// A bucket whose place names a cluster or site that the target lacks.
+struct Unplaced {
+    /// Its name and that place.
+    bucket: String,
+    /// The arguments of `dbfs bucket` that `--place` completes.
+    command: String,
+}
+
+fn require_all_placed(unplaced: &[Unplaced]) -> Result<(), Failure> {
+    if unplaced.is_empty() {
+        return Ok(());
+    }
+    let buckets = Vec::from_iter(unplaced.iter().map(|it| it.bucket.as_str())).join(", ");
+    let commands = Vec::from_iter(unplaced.iter().map(|it| format!("`dbfs bucket {} --place LIST`", it.command)));
+    let message = format!("the target lacks a cluster or site in the place of: {buckets}");
+    Err(Failure::of(ErrorCode::ClusterNotFound, message).hint(format!(
+        "a run without -n creates the users, and copies no file; then choose each place with {}, and run again; \
+         LIST may be `any`, except for a user's own bucket",
+        commands.join(" and ")
+    )))
 }
 
 impl<'a> Accounts<'a> {
@@ -85,24 +107,45 @@ impl<'a> Accounts<'a> {
         }
         // A single sign-on may have taken a name meanwhile.
         namesakes::require_merged(namesakes::of_users(&users, self.target)?, merged)?;
+        let mut unplaced = Vec::new();
         for (name, owner, copies) in &buckets {
-            let (subject, existing) = (format!("bucket {name}"), self.bucket(name));
             let came_with_user = self.user(name).is_none() && users.iter().any(|user| user.name == *name);
-            if existing.is_none() && !came_with_user {
-                let config = BucketConfig { owner: Some(owner.clone()), ..BucketConfig::default() };
-                self.apply_change(&subject, client.buckets().configure(name, &config, ConfigureMode::Create))?;
-            } else if existing.map_or(name, |found| &found.owner) != owner {
-                self.update_bucket(name, |change| change.owner = Some(owner.clone()))?;
+            let is_missing = self.bucket(name).is_none() && !came_with_user;
+            match self.place_for(name)? {
+                Some(place) if !self.has_locations(&place.names)? => {
+                    let command =
+                        if is_missing { format!("create {name} --owner {owner}") } else { format!("set {name}") };
+                    unplaced.push(Unplaced { bucket: format!("{name} ({})", place.names.join(",")), command });
+                    continue;
+                }
+                place => self.create_bucket(name, owner, place, is_missing)?,
             }
-            if existing.is_none_or(|found| found.used.get() == 0 && found.copies != *copies) {
+            if self.bucket(name).is_none_or(|found| found.used.get() == 0 && found.copies != *copies) {
                 self.update_bucket(name, |change| change.copies = Some(*copies))?;
             }
             self.set_trash_and_links(name)?;
             if let Some(mark) = mark.as_ref().filter(|_| !unconfirmed.contains(name)) {
-                self.apply_change(&subject, client.objects().change(mark.change(name)))?;
+                self.apply_change(&format!("bucket {name}"), client.objects().change(mark.change(name)))?;
             }
         }
-        self.set_places(buckets.iter().map(|(name, ..)| name.as_str()))
+        require_all_placed(&unplaced)
+    }
+
+    /// Gives a bucket its owner and place, and creates it if it `is_missing`. One request does all that, because the
+    /// next run would take a bucket without a place for the operator's choice. Fails if a place is refused.
+    fn create_bucket(&self, name: &str, owner: &str, place: Option<Place>, is_missing: bool) -> Result<(), Failure> {
+        let has_owner = !is_missing && self.bucket(name).map_or(name, |found| found.owner.as_str()) == owner;
+        let config = BucketConfig { owner: (!has_owner).then(|| owner.to_owned()), place, ..BucketConfig::default() };
+        if config.is_empty() {
+            return Ok(());
+        }
+        let mode = if is_missing { ConfigureMode::Create } else { ConfigureMode::Change };
+        let request = self.target.client.buckets().configure(name, &config, mode);
+        if config.place.is_some() && !self.report.is_dry_run {
+            self.target.wait(request).map(drop)
+        } else {
+            self.apply_change(&format!("bucket {name}"), request)
+        }
     }
 
     /// The affected buckets in which the target has entries of its own, unless `merged` has `/BUCKET`.
@@ -164,31 +207,26 @@ impl<'a> Accounts<'a> {
         if change.is_empty() { Ok(()) } else { self.update_bucket(name, |empty| *empty = change) }
     }
 
-    /// A bucket of the target keeps its own place. Fails if the target lacks a cluster or site of any other place.
-    fn set_places<'n>(&self, buckets: impl Iterator<Item = &'n str>) -> Result<(), Failure> {
-        let has_own = |name: &str| self.bucket(name).and_then(|it| it.place.as_ref()).is_some_and(|it| !it.is_empty());
+    /// The source's place of a bucket, unless the target's wins. That includes `any`, except in an empty bucket that
+    /// has a user's name: it came with the user, so nobody has chosen its place.
+    fn place_for(&self, name: &str) -> Result<Option<Place>, Failure> {
+        let existing = self.bucket(name);
+        if existing.and_then(|found| found.place.as_ref()).is_some_and(|own| !own.is_empty()) {
+            return Ok(None);
+        }
+        let is_chosen = existing.is_some_and(|found| found.used.get() > 0 || self.user(name).is_none());
         let query = "SELECT p.name FROM buckets b JOIN bucket_places p USING (bucket_id) WHERE b.name = ?1";
-        let mut unplaced = Vec::new();
-        for name in buckets.filter(|name| !has_own(name)) {
-            match self.names.all_rows::<String>(query, [name]) {
-                Some(names) if names.is_empty() => {}
-                Some(names) if !self.has_locations(&names)? => unplaced.push(format!("{name} ({})", names.join(","))),
-                Some(_) if self.report.is_dry_run => {}
-                Some(names) => {
-                    let change = BucketConfig { place: Some(Place { names }), ..BucketConfig::default() };
-                    self.target.wait(self.target.client.buckets().update(name, change))?;
-                }
-                None => self.report.record_loss(&format!("bucket {name}"), damaged("its place is unreadable"))?,
+        match self.names.all_rows::<String>(query, [name]) {
+            Some(names) if names.is_empty() => {}
+            Some(names) if is_chosen => {
+                let text = format!("bucket {name} keeps the target's place `any`, instead of {}", names.join(","));
+                self.report.console.warn(&text);
             }
+            Some(names) => return Ok(Some(Place { names })),
+            None if is_chosen => {}
+            None => self.report.record_loss(&format!("bucket {name}"), damaged("its place is unreadable"))?,
         }
-        if unplaced.is_empty() {
-            return Ok(());
-        }
-        let message = format!("the target lacks a cluster or site in the place of: {}", unplaced.join(", "));
-        Err(Failure::of(ErrorCode::ClusterNotFound, message).hint(
-            "a run without -n creates these buckets, and copies no file; give each a place in the target with \
-             `dbfs bucket set NAME --place LIST`, and run again",
-        ))
+        Ok(None)
     }
 
     /// Whether each of `names` is a cluster or a site of the target.
