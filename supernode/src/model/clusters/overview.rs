@@ -4,6 +4,8 @@ use common::ids::VersionId;
 use common::time::ClusterTime;
 use rusqlite::Connection;
 
+use crate::core::next_step::ClusterPolicy;
+use crate::core::place::Place;
 use crate::core::rebalance::Amount;
 use crate::model::buckets::bucket;
 use crate::model::clusters::backlog::{self, TaskKind, Total};
@@ -11,7 +13,7 @@ use crate::model::clusters::cluster::{self, Cluster, ClusterNumber};
 use crate::model::clusters::condition::{self, ClusterCondition};
 use crate::model::clusters::location::Location;
 use crate::model::clusters::observation::{self, Observation};
-use crate::model::clusters::{departure, policy, reconcile, scan, spread};
+use crate::model::clusters::{departure, place, policy, reconcile, scan, spread};
 use crate::model::counter;
 use crate::model::versions::loss::{self, Cause};
 
@@ -44,6 +46,15 @@ pub(crate) fn sources(tables: &Connection, mut locations: Vec<Location>) -> rusq
     Ok(sources)
 }
 
+/// A bucket whose place has fewer clusters than it needs. Draining clusters do not count.
+#[derive(Clone, Debug)]
+pub(crate) struct ShortPlace {
+    pub(crate) bucket: String,
+    pub(crate) place: Place,
+    pub(crate) usable: usize,
+    pub(crate) wanted: ClusterPolicy,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Overview {
     pub(crate) clusters: Vec<ClusterCondition>,
@@ -65,6 +76,8 @@ pub(crate) struct Overview {
     pub(crate) buckets_in_one_site: Vec<String>,
     /// The names of the nearly full clusters whose files have nowhere to move. Only from [`Self::read_for_status`].
     pub(crate) without_partner: Vec<String>,
+    /// Only from [`Self::read_for_status`].
+    pub(crate) short_places: Vec<ShortPlace>,
 }
 
 impl Overview {
@@ -85,10 +98,11 @@ impl Overview {
             bytes_per_second_max: bytes_per_second_max(tables)?,
             buckets_in_one_site: Vec::new(),
             without_partner: Vec::new(),
+            short_places: Vec::new(),
         })
     }
 
-    /// Also reads every replicated bucket, which would be too slow for each heartbeat.
+    /// Also reads every bucket with copies or a place, which would be too slow for each heartbeat.
     pub(crate) fn read_for_status(tables: &Connection) -> rusqlite::Result<Self> {
         let mut overview = Self::read(tables)?;
         for id in policy::replicated_buckets(tables)? {
@@ -104,7 +118,8 @@ impl Overview {
                 without_partner.push(full.name.clone());
             }
         }
-        Ok(Self { without_partner, ..overview })
+        let short_places = find_short_places(tables, &overview.clusters)?;
+        Ok(Self { without_partner, short_places, ..overview })
     }
 
     pub(crate) fn observation(&self, cluster: &ClusterCondition) -> Observation {
@@ -185,6 +200,19 @@ impl Overview {
 /// The limit on the rate at which a cluster receives copies.
 pub(crate) fn bytes_per_second_max(tables: &Connection) -> rusqlite::Result<Option<u64>> {
     Ok(Some(counter::COPY_RATE_MAX.get(tables)?).filter(|rate| *rate > 0))
+}
+
+fn find_short_places(tables: &Connection, clusters: &[ClusterCondition]) -> rusqlite::Result<Vec<ShortPlace>> {
+    let mut found = Vec::new();
+    for id in spread::buckets_with_place(tables)? {
+        let place = place::of(tables, id)?;
+        let usable = spread::usable(clusters, &place).len();
+        let wanted = policy::of(tables, id)?;
+        if usable < wanted.clusters as usize && found.len() < BUCKETS_NAMED_MAX {
+            found.extend(bucket::by_id(tables, id)?.map(|it| ShortPlace { bucket: it.name, place, usable, wanted }));
+        }
+    }
+    Ok(found)
 }
 
 fn count_blocking_drain(tables: &Connection) -> rusqlite::Result<u64> {

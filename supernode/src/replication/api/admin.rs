@@ -16,7 +16,7 @@ use crate::context::{Context, convert};
 use crate::model::buckets::bucket;
 use crate::model::clusters::backlog::{self, TaskKind, Total};
 use crate::model::clusters::condition;
-use crate::model::clusters::overview::Overview;
+use crate::model::clusters::overview::{Overview, ShortPlace};
 use crate::model::clusters::reconcile::StoredFile;
 use crate::replication::apply::change_replication::validate as validate_replication_change;
 
@@ -139,8 +139,24 @@ pub(crate) fn status(context: &Context, overview: &Overview) -> names::Replicati
     }
 }
 
+/// Clients recognize this problem by its first four words (`client/src/health/replication.rs`).
+pub(crate) fn describe_short_place(short: &ShortPlace) -> String {
+    let ShortPlace { bucket, place, usable, wanted } = short;
+    let state = match usable {
+        0 => "no usable cluster".to_owned(),
+        _ => format!("{usable} of the {} clusters that it needs", wanted.clusters),
+    };
+    let effect = if *usable == 0 || wanted.waits_for_copies() { "uploads are refused" } else { "files lack copies" };
+    let fewer = if *usable == 0 { String::new() } else { format!(" or `--clusters {usable}`") };
+    format!(
+        "the place of bucket {bucket} ({}) has {state}, so {effect}: give a cluster a site of the place with \
+         `dbfs cluster set NAME --site SITE`, or run `dbfs bucket set {bucket}` with `--place LIST|any`{fewer}",
+        place.names().join(",")
+    )
+}
+
 fn move_problems(context: &Context, overview: &Overview) -> Vec<String> {
-    let mut problems = Vec::new();
+    let mut problems = Vec::from_iter(overview.short_places.iter().map(describe_short_place));
     for route in overview.with_need(TaskKind::Move).map(|total| route(context, overview, total)) {
         let why = if route.target.is_empty() { "their bucket's place has too few clusters" } else { &route.problem };
         if !why.is_empty() {

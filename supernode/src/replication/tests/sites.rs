@@ -7,7 +7,8 @@ use crate::core::place::Place;
 use crate::machine::fixture::only;
 use crate::model::buckets::tier_table;
 use crate::model::clusters::overview::Overview;
-use crate::model::clusters::{observation, place};
+use crate::model::clusters::{cluster, observation, place};
+use crate::replication::api::admin::describe_short_place;
 use crate::replication::api::poll_copies::running_copies;
 
 impl World {
@@ -197,6 +198,21 @@ fn file_in_a_tier_stays_outside_the_place_until_its_replicas_are_restored() {
     assert!(stayed(&world).is_empty());
     world.settle(3);
     assert_eq!(world.clusters_of(cold), [number(2)]);
+}
+
+#[test]
+fn status_names_a_bucket_whose_place_has_lost_clusters() {
+    let mut world = two_sites();
+    world.set_policy(2, false);
+    world.set_place(&["paris"]);
+    let problem = |world: &World| world.overview().short_places.first().map(describe_short_place);
+    assert_eq!(problem(&world), None);
+    world.set_sites(["paris", "nice", "lyon"]);
+    let text = problem(&world).unwrap();
+    assert!(text.contains("has 1 of the 2 clusters") && text.ends_with("`--clusters 1`"), "{text}");
+    cluster::retire(&world.group.tables, number(0)).unwrap();
+    let text = problem(&world).unwrap();
+    assert!(text.starts_with("the place of bucket ada (paris) has no usable cluster, so uploads are"), "{text}");
 }
 
 #[test]
