@@ -1,5 +1,7 @@
 //! Reads the sources of a version, and the state of the copies across clusters.
 
+use std::collections::BTreeSet;
+
 use common::ids::VersionId;
 use common::time::ClusterTime;
 use rusqlite::Connection;
@@ -8,17 +10,20 @@ use crate::core::next_step::ClusterPolicy;
 use crate::core::place::Place;
 use crate::core::rebalance::Amount;
 use crate::model::buckets::bucket;
-use crate::model::clusters::backlog::{self, TaskKind, Total};
+use crate::model::clusters::backlog::{self, Position, TaskKind, Total};
 use crate::model::clusters::cluster::{self, Cluster, ClusterNumber};
 use crate::model::clusters::condition::{self, ClusterCondition};
 use crate::model::clusters::location::Location;
 use crate::model::clusters::observation::{self, Observation};
+use crate::model::clusters::reconcile::StoredFile;
 use crate::model::clusters::{departure, place, policy, reconcile, scan, spread};
 use crate::model::counter;
 use crate::model::versions::loss::{self, Cause};
 
 /// Copies of lost content never finish, so they end up among this many oldest pending copies.
 const BLOCKING_COUNTED_MAX: u32 = 1000;
+/// The verification of a weaker copy never finishes either, so it ends up among this many oldest ones.
+const VERIFICATIONS_EXAMINED_MAX: u32 = 1000;
 const BUCKETS_NAMED_MAX: usize = 100;
 
 /// A cluster from which a version can be read.
@@ -78,6 +83,8 @@ pub(crate) struct Overview {
     pub(crate) without_partner: Vec<String>,
     /// Only from [`Self::read_for_status`].
     pub(crate) short_places: Vec<ShortPlace>,
+    /// The names of the buckets with the oldest of [`Self::files_weaker`]. Only from [`Self::read_for_status`].
+    pub(crate) weaker_buckets: Vec<String>,
 }
 
 impl Overview {
@@ -99,6 +106,7 @@ impl Overview {
             buckets_in_one_site: Vec::new(),
             without_partner: Vec::new(),
             short_places: Vec::new(),
+            weaker_buckets: Vec::new(),
         })
     }
 
@@ -119,7 +127,8 @@ impl Overview {
             }
         }
         let short_places = find_short_places(tables, &overview.clusters)?;
-        Ok(Self { without_partner, short_places, ..overview })
+        let weaker_buckets = if overview.files_weaker() > 0 { find_weaker_buckets(tables)? } else { Vec::new() };
+        Ok(Self { without_partner, short_places, weaker_buckets, ..overview })
     }
 
     pub(crate) fn observation(&self, cluster: &ClusterCondition) -> Observation {
@@ -213,6 +222,20 @@ fn find_short_places(tables: &Connection, clusters: &[ClusterCondition]) -> rusq
         }
     }
     Ok(found)
+}
+
+fn find_weaker_buckets(tables: &Connection) -> rusqlite::Result<Vec<String>> {
+    let mut ids = BTreeSet::new();
+    for task in backlog::of_kind(tables, TaskKind::Verify, Position::default(), VERIFICATIONS_EXAMINED_MAX)? {
+        if departure::of(tables, task.version, task.size_bytes)?.weaker {
+            ids.extend(StoredFile::find(tables, task.version)?.map(|file| file.bucket));
+        }
+    }
+    let mut names = Vec::new();
+    for id in ids.into_iter().take(BUCKETS_NAMED_MAX) {
+        names.extend(bucket::by_id(tables, id)?.map(|bucket| bucket.name));
+    }
+    Ok(names)
 }
 
 fn count_blocking_drain(tables: &Connection) -> rusqlite::Result<u64> {

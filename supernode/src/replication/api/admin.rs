@@ -171,10 +171,12 @@ fn move_problems(context: &Context, overview: &Overview) -> Vec<String> {
         ));
     }
     if overview.files_weaker() > 0 {
+        let buckets =
+            if overview.weaker_buckets.is_empty() { "NAME".to_owned() } else { overview.weaker_buckets.join(" ") };
         problems.push(format!(
             "the old copy of {} stays, because the new one survives fewer failures of nodes, hosts or zones: wait for \
              repair or erasure coding, add nodes to the new cluster, or run \
-             `dbfs bucket set NAME --accept-lower-tolerance on`",
+             `dbfs bucket set {buckets} --accept-lower-tolerance on`",
             human::count(overview.files_weaker(), "file")
         ));
     }

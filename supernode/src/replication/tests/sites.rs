@@ -104,6 +104,7 @@ fn old_copy_stays_until_its_replacement_is_as_tolerant() {
     world.plan(log::PlanCopies { verdicts: vec![uncompared, weaker], ..Default::default() });
     assert_eq!(world.clusters_of(version), [0, 2].map(number));
     assert_eq!([world.overview().files_weaker(), world.overview().files_misplaced()], [1, 1]);
+    assert_eq!(world.overview().weaker_buckets, ["ada"]);
 
     let replacing = |world: &World| {
         let reconciler = Reconciler::new(&world.group.tables, world.group.time()).unwrap();
