@@ -26,6 +26,7 @@ const RUNNING_REPORT_AGE_MAX: Duration = Duration::from_secs(2);
 const BLOCKING_COUNTED_MAX: u64 = 1000;
 /// Limit on the files in the JSON document of a dry run. The text names all.
 const JSON_FILES_MAX: usize = 10_000;
+const RETIRE_MACHINE: &str = "retire a machine without a cluster with `dbfs node decommission --host NAME --force`";
 
 #[derive(Clone, Debug, clap::Args)]
 pub struct DrainArgs {
@@ -113,7 +114,8 @@ pub(super) async fn retire(context: &Context, args: RetireArgs) -> Result<(), Fa
     let active = Vec::from_iter(report.clusters.iter().filter(|cluster| names.contains(&cluster.name.as_str())));
     let mut stopped = names.clone();
     stopped.retain(|name| !active.iter().any(|cluster| cluster.name == *name && is_running(cluster)));
-    let machines = lost_machines::find(&report, &stopped);
+    let lost_site = args.site.as_deref().filter(|_| stopped == names);
+    let machines = lost_machines::find(&report, &stopped, lost_site);
     let subject = describe_clusters(&names);
     if active.is_empty() && machines.is_empty() && (dry_run || (console.can_ask() && !context.options.yes)) {
         return Err(Failure::of(ErrorCode::ClusterNotFound, format!("{subject}: already retired")));
@@ -144,9 +146,12 @@ pub(super) async fn retire(context: &Context, args: RetireArgs) -> Result<(), Fa
     if !machines.is_empty() {
         // A machine may have returned while the question was open.
         let current = Box::new(client.monitoring().report().await?);
-        let mut still_lost = lost_machines::find(&current, &stopped);
+        let mut still_lost = lost_machines::find(&current, &stopped, lost_site);
         still_lost.retain(|machine| machine_names.contains(&machine.name.as_str()));
-        let repeat = format!("run `dbfs cluster retire {}` again to retire the machines", names.join(" "));
+        let mut repeat = format!("run `dbfs cluster retire {}` again to retire the machines", names.join(" "));
+        if still_lost.iter().any(|machine| machine.cluster.is_empty()) {
+            repeat = format!("{repeat}; {RETIRE_MACHINE}");
+        }
         lost_machines::retire(context, client, &current, &still_lost).await.map_err(|failure| failure.hint(repeat))?;
     }
     let verb = if names.len() == 1 { "is" } else { "are" };
@@ -166,7 +171,8 @@ fn select<'a>(report: &'a Report, args: &'a RetireArgs) -> Result<Vec<&'a str>, 
         let clusters = report.clusters.iter().filter(|cluster| cluster.site == *site);
         let names = Vec::from_iter(clusters.map(|cluster| cluster.name.as_str()));
         let unknown = || Failure::of(ErrorCode::ClusterNotFound, format!("no cluster has the site {site:?}"));
-        return if names.is_empty() { Err(unknown()) } else { Ok(names) };
+        let hint = || format!("`dbfs status` shows the sites of the clusters that are not retired; {RETIRE_MACHINE}");
+        return if names.is_empty() { Err(unknown().hint(hint())) } else { Ok(names) };
     }
     let mut names = Vec::new();
     for name in &args.names {

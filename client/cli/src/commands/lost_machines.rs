@@ -1,4 +1,4 @@
-//! Retires the machines of `dbfs server` that were lost together with their cluster.
+//! Retires the machines of `dbfs server` that were lost together with their cluster or site.
 
 use std::time::Duration;
 
@@ -15,10 +15,18 @@ use crate::output::failure::Failure;
 /// How long the supernodes may take to move a vote between two orders.
 const VOTE_WAIT_MAX: Duration = Duration::from_secs(20);
 
-/// The machines of the lost `clusters` on which neither a supernode nor a gateway answers.
-pub(super) fn find<'a>(report: &'a Report, clusters: &[&str]) -> Vec<&'a Machine> {
-    let is_lost = |machine: &&Machine| clusters.contains(&machine.cluster.as_str()) && !runs(report, machine);
-    report.machines.iter().filter(|machine| !may_be_third_voter(machine)).filter(is_lost).collect()
+/// The machines of the lost `clusters` and of the lost `site` on which neither a supernode nor a gateway answers.
+pub(super) fn find<'a>(report: &'a Report, clusters: &[&str], site: Option<&str>) -> Vec<&'a Machine> {
+    let is_affected = |machine: &&Machine| {
+        (clusters.contains(&machine.cluster.as_str()) && !may_be_third_voter(machine))
+            || site.is_some_and(|site| has_own_site(report, machine, site))
+    };
+    report.machines.iter().filter(is_affected).filter(|machine| !runs(report, machine)).collect()
+}
+
+/// The status shows the site of a machine without a cluster only in its supernode.
+fn has_own_site(report: &Report, machine: &Machine, site: &str) -> bool {
+    machine.cluster.is_empty() && supernodes_on(report, machine).iter().any(|member| member.site == site)
 }
 
 /// Every invitation of release 0.4.0 has named a cluster, so that name does not tell where such a machine stands.
@@ -92,7 +100,10 @@ mod tests {
         let gateway =
             proto::gateway::v1::GatewayStatus { name: "web-gateway".into(), live: true, ..Default::default() };
         report.gateways.push(gateway.into());
-        assert_eq!(Vec::from_iter(find(&report, &["alpha"]).iter().map(|machine| machine.name.as_str())), ["silent"]);
+        assert_eq!(
+            Vec::from_iter(find(&report, &["alpha"], None).iter().map(|machine| machine.name.as_str())),
+            ["silent"]
+        );
     }
 
     #[test]
@@ -102,8 +113,23 @@ mod tests {
         report.machines.push(Machine { name: "third".into(), cluster: "alpha".into(), roles, ..Machine::default() });
         report.names.members[0].host = "third".into();
         report.names.members[0].replication = Replication::Silent;
-        assert!(find(&report, &["alpha"]).is_empty());
+        assert!(find(&report, &["alpha"], None).is_empty());
         report.machines[0].roles.push(ServerRole::Chunkserver);
-        assert_eq!(find(&report, &["alpha"]).len(), 1);
+        assert_eq!(find(&report, &["alpha"], None).len(), 1);
+    }
+
+    #[test]
+    fn silent_supernode_is_lost_only_with_its_own_site() {
+        let mut report = installation();
+        let roles = vec![ServerRole::Supernode];
+        report.machines.push(Machine { name: "small".into(), roles, ..Machine::default() });
+        report.names.members[0].host = "small".into();
+        report.names.members[0].site = "lyon".into();
+        let count = |report: &Report, site| find(report, &["alpha"], site).len();
+        assert_eq!(count(&report, Some("lyon")), 0);
+        report.names.members[0].replication = Replication::Silent;
+        assert_eq!([Some("lyon"), Some("paris"), None].map(|site| count(&report, site)), [1, 0, 0]);
+        report.machines[0].cluster = "alpha".into();
+        assert_eq!(count(&report, Some("lyon")), 0);
     }
 }
