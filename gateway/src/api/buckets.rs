@@ -74,7 +74,7 @@ request_bodies! {
     /// allows every cluster.
     #[serde(default, deserialize_with = "nullable")]
     #[schema(value_type = Option<Vec<String>>, example = json!([]))]
-    place: Option<Option<Vec<String>>> => place: place.map(|names| Place { names: names.unwrap_or_default() });
+    place: Option<Option<Vec<String>>> => place: place.map(place_of);
     /// The name of an S3 tier. Null copies the data back to the nodes.
     #[serde(default, deserialize_with = "nullable")]
     #[schema(value_type = Option<String>)]
@@ -126,6 +126,12 @@ request_bodies! {
 
 fn parse_text<T: FromStr<Err: Display>>(text: Option<String>) -> Result<Option<T>, Problem> {
     text.map(|text| text.parse::<T>()).transpose().map_err(Problem::invalid)
+}
+
+/// `any` alone has the same meaning as in the commands.
+fn place_of(names: Option<Vec<String>>) -> Place {
+    let is_any = |names: &[String]| matches!(names, [only] if only.eq_ignore_ascii_case("any"));
+    Place { names: names.filter(|names| !is_any(names)).unwrap_or_default() }
 }
 
 fn parse_tier(name: Option<String>) -> Result<String, Problem> {
