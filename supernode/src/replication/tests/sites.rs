@@ -7,7 +7,7 @@ use crate::core::place::Place;
 use crate::machine::fixture::only;
 use crate::model::buckets::tier_table;
 use crate::model::clusters::overview::Overview;
-use crate::model::clusters::{cluster, observation, place};
+use crate::model::clusters::{observation, place};
 use crate::replication::api::admin::describe_short_place;
 use crate::replication::api::poll_copies::running_copies;
 
