@@ -18,6 +18,7 @@ use crate::model::clusters::observation::Observation;
 use crate::model::clusters::overview::Overview;
 use crate::model::clusters::reconcile::Reconciler;
 use crate::model::clusters::{location, scan};
+use crate::replication::first_report;
 use crate::replication::rebalance::is_nearly_full;
 
 /// Versions per command. The limit is small, so that the command does not delay requests.
@@ -28,11 +29,14 @@ const SILENCE_MAX: Duration = Duration::from_secs(3);
 pub(crate) async fn plan(context: Arc<Context>, epoch: Epoch) -> Result<Step, RpcError> {
     let overview = context.read_local(|tables| Ok(Overview::read(tables)?)).await?;
     *context.copies.overview.lock() = Some(overview.clone());
+    context.reports.enter_epoch(epoch);
+    let failed = Box::pin(first_report::find_failed(&context, epoch, &overview.clusters)).await?;
     // Record when a cluster falls silent and returns, even if replication is idle, because the safeguard reads that.
     let is_unavailable = |cluster: &ClusterCondition| {
-        cluster.weight == 0 || context.reports.silence(epoch, cluster.id) > context.policy().silence_max
+        cluster.weight == 0
+            || failed.contains(&cluster.id)
+            || context.reports.silence(epoch, cluster.id) > context.policy().silence_max
     };
-    context.reports.enter_epoch(epoch);
     let reports = context.reports.all(context.policy());
     let crosses_threshold = |cluster: &ClusterCondition| {
         let was_full = overview.observation(cluster).nearly_full;
@@ -46,7 +50,7 @@ pub(crate) async fn plan(context: Arc<Context>, epoch: Epoch) -> Result<Step, Rp
     for known in &overview.clusters {
         let report = reports.get(&known.id);
         let recorded = overview.observation(known);
-        let mut seen = observe(&context, epoch, known, recorded, report).await?;
+        let mut seen = observe(&context, epoch, known, recorded, report, failed.contains(&known.id)).await?;
         let has_news = overview.enforces_sites && add_observation(&context, &mut seen, recorded, report);
         seen.dead &= overview.verifies_copies;
         if overview.scanning && !overview.verifies_copies {
@@ -105,10 +109,11 @@ async fn observe(
     known: &ClusterCondition,
     recorded: Observation,
     report: Option<&ReportView>,
+    has_failed: bool,
 ) -> Result<log::ClusterCondition, RpcError> {
     let silent = log::ClusterCondition { cluster_id: known.id.bytes().to_vec().into(), ..Default::default() };
     let silence = context.reports.silence(epoch, known.id);
-    if silence > context.policy().silence_max {
+    if has_failed || silence > context.policy().silence_max {
         // A new leader measures `silence` from its own start.
         let committed = recorded.silent_since.map_or(Duration::ZERO, |since| context.now().since(since));
         let dead = known.dead || silence.max(committed) > context.config.placement.cluster_dead_after.get();

@@ -9,6 +9,7 @@
 pub(crate) mod api;
 pub(crate) mod apply;
 pub(crate) mod background;
+mod first_report;
 mod measure;
 pub(crate) mod rebalance;
 pub(crate) mod survey;

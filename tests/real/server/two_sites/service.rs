@@ -42,8 +42,9 @@ pub(super) fn check_refused(attempts: &[Attempt], cut: Instant) -> Result<String
         }
     }
     let longest = longest(attempts, cut);
-    let summary = format!("refused after {:.1?}; longest attempt {longest:.1?}", first.ended.since(cut));
-    if longest <= RESUME_MAX { Ok(summary) } else { Err(summary) }
+    let refused = first.ended.since(cut);
+    let summary = format!("refused after {refused:.1?}; longest attempt {longest:.1?}");
+    if refused.max(longest) <= RESUME_MAX { Ok(summary) } else { Err(summary) }
 }
 
 /// For all writes in the site that is cut off.
