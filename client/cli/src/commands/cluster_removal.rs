@@ -206,13 +206,25 @@ async fn wait_until_certain(context: &Context, client: &Client, args: &RetireArg
                     "move its files first: `dbfs cluster drain {name} --wait`; if it is lost, stop all its nodes"
                 )));
             }
-            is_certain &= cluster.report_age.is_some_and(|age| age >= SILENCE_MIN || report.machines.is_empty());
+            is_certain &= has_long_been_silent(&report, cluster);
         }
         if is_certain || clock.now().since(began) >= SILENCE_MIN {
             return Ok(report);
         }
         clock.sleep(POLL_PERIOD).await;
     }
+}
+
+/// A leader without a report from the cluster does not say how long it has waited for one. The silence of the
+/// supernodes in the cluster's site shows that, because it is measured from the election at the earliest.
+fn has_long_been_silent(report: &Report, cluster: &ClusterState) -> bool {
+    if let Some(age) = cluster.report_age {
+        return age >= SILENCE_MIN || report.machines.is_empty();
+    }
+    let site = common::site::domain(&cluster.name, &cluster.site);
+    let supernodes = report.names.members.iter().filter(|member| member.site == site);
+    let shortest = supernodes.map(|member| member.silent_for.unwrap_or_default()).min();
+    report.names.leader.is_some() && shortest.is_some_and(|silence| silence >= SILENCE_MIN)
 }
 
 fn is_drained(report: &Report, cluster: &ClusterState) -> bool {
@@ -317,4 +329,28 @@ fn describe_loss(loss: &Loss, report: &Report, machines: &[&str]) -> String {
         ));
     }
     sentences.join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::installation;
+
+    #[test]
+    fn cluster_without_a_report_has_been_silent_as_long_as_the_supernodes_of_its_site() {
+        let mut report = installation();
+        report.clusters[0].report_age = None;
+        report.clusters[0].site = "lyon".into();
+        let is_certain = |report: &Report| has_long_been_silent(report, &report.clusters[0]);
+        report.names.members[0].silent_for = Some(SILENCE_MIN);
+        assert!(!is_certain(&report), "the site has no supernode");
+        report.names.members[0].site = "lyon".into();
+        assert!(is_certain(&report));
+        report.names.members[1].site = "lyon".into();
+        report.names.members[1].silent_for = Some(SILENCE_MIN / 2);
+        assert!(!is_certain(&report));
+        report.names.members[1].silent_for = Some(SILENCE_MIN);
+        report.names.leader = None;
+        assert!(!is_certain(&report));
+    }
 }
