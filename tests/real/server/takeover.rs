@@ -76,7 +76,8 @@ fn surviving_site_takes_over_with_four_commands() {
     assert!(retired.err.contains("`dbfs backup confirm`"), "{}", retired.err);
     let confirmed = machine.run("backup confirm --yes").ok();
     assert!(confirmed.err.contains("`dbfs bucket set logs vault --clusters 1`"), "{}", confirmed.err);
-    machine.run("bucket set logs vault --clusters 1").ok();
+    let lowered = machine.run("bucket set logs vault --clusters 1").ok();
+    assert_eq!(lowered.err.matches("until you raise --clusters").count(), 1, "{}", lowered.err);
 
     machine.wait_for_status("a healthy installation of two machines", |status| {
         status["health"] == "healthy" && status["machines"].as_array().is_some_and(|machines| machines.len() == 2)

@@ -5,6 +5,8 @@ pub(crate) mod options;
 pub(crate) mod row;
 pub(crate) mod setting;
 
+use std::collections::BTreeSet;
+
 use client::Client;
 use client::buckets::{BucketConfig, BucketDetails, ConfigureMode};
 use client::versions::Versioning;
@@ -60,7 +62,7 @@ pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
             if args.dry_run {
                 preflight::require_login(&connection)?;
             }
-            configure(context, client, &args, ConfigureMode::Create).await
+            configure(context, client, &args, ConfigureMode::Create, &mut BTreeSet::new()).await
         }
         Verb::List => list(context, client).await,
         Verb::Set(args) if args.first.bucket.config().is_empty() => {
@@ -98,27 +100,35 @@ async fn set(context: &Context, client: &Client, args: SetArgs) -> Result<(), Fa
             client.buckets().check_config(name, &config, ConfigureMode::Change).await?;
         }
     }
+    let mut printed_notes = BTreeSet::new();
     for name in names {
         args.bucket.name.value = name;
-        configure(context, client, &args, ConfigureMode::Change).await?;
+        configure(context, client, &args, ConfigureMode::Change, &mut printed_notes).await?;
     }
     Ok(())
 }
 
+/// Skips the notes in `printed_notes`, and adds the others to it.
 async fn configure(
     context: &Context,
     client: &Client,
     args: &ConfigureArgs,
     mode: ConfigureMode,
+    printed_notes: &mut BTreeSet<&'static str>,
 ) -> Result<(), Failure> {
     let (name, config, is_new) = (&args.bucket.name.value, args.bucket.config(), mode == ConfigureMode::Create);
     let console = &context.console;
+    let mut note_once = |note: &'static str| {
+        if printed_notes.insert(note) {
+            console.note(note);
+        }
+    };
     let settings = list_settings(&config);
     let warnings = warnings_for(client, [(name.as_str(), config.clone())].into()).await;
     if args.dry_run {
         client.buckets().check_config(name, &config, mode).await?;
         if !console.is_json() {
-            place_notes(&config, is_new).for_each(|note| console.note(note));
+            place_notes(&config, is_new).for_each(&mut note_once);
         }
         warnings.iter().for_each(|warning| console.warn(warning));
         let options: Vec<_> = settings.iter().map(|it| format!("{} {}", it.key.replace('_', "-"), it.text)).collect();
@@ -127,7 +137,7 @@ async fn configure(
     }
     let bucket = client.buckets().configure(name, &config, mode).await?;
     if !console.is_json() {
-        place_notes(&config, is_new).chain(notes(&config, &bucket, is_new)).for_each(|note| console.note(note));
+        place_notes(&config, is_new).chain(notes(&config, &bucket, is_new)).for_each(&mut note_once);
     }
     let has_place = bucket.place.as_ref().is_some_and(|names| !names.is_empty());
     if let Some(tier) = bucket.tier.as_ref().filter(|_| has_place && (config.place.is_some() || config.tier.is_some()))
@@ -140,7 +150,7 @@ async fn configure(
         let path = RemotePath::root().join(&bucket.name)?;
         match PublicPaths::fetch(context, client, &path).await.describe(&path) {
             Some(grants) => console.warn(&console.name(&format!("the bucket's grants to everyone apply: {grants}"))),
-            None => console.note("nothing is public yet: see `dbfs grant add --everyone`"),
+            None => note_once("nothing is public yet: see `dbfs grant add --everyone`"),
         }
     }
     console.answer(&bucket, || {
