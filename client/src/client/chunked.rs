@@ -27,9 +27,18 @@ impl<'a> Uploads<'a> {
     /// used.
     ///
     /// # Errors
-    /// `NotFound` for an unknown upload. `NotResumable` if it has expired, or was aborted or refused.
+    /// `NotFound` for an unknown upload. `NotResumable` if it has expired, or was aborted or refused, or if its cluster
+    /// was retired. `E_CLUSTER_SILENT` while the cluster that stores its first bytes is down.
     pub fn continue_chunked(self, id: UploadId) -> BoxFuture<'a, Result<ChunkedUpload, Error>> {
         ChunkedUpload::resume(&self.0.0, id)
+    }
+
+    /// Aborts a resumable upload, also if it has moved to another cluster.
+    ///
+    /// # Errors
+    /// `NotFound` for an upload that is unknown or not resumable. `E_PUBLISHED` if it is complete.
+    pub fn cancel_chunked(self, id: UploadId) -> BoxFuture<'a, Result<(), Error>> {
+        ChunkedUpload::cancel(&self.0.0, id)
     }
 
     /// Advances the offset of an open upload, and atomically adds or replaces `parts`. The upload's session must be

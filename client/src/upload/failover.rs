@@ -148,18 +148,32 @@ impl OpenedUpload {
         let Some(advice) = reply.failover.as_ref().filter(|it| is_silent || it.is_down || it.is_retired) else {
             return;
         };
-        let failures = &self.router.cluster_failures;
-        failures.record_unreachable(self.cluster_id, self.clock().now());
+        self.router.cluster_failures.record_unreachable(self.cluster_id, self.clock().now());
         let state = reply.status.as_ref().map_or(names::UploadState::Open, |status| status.state());
         if state != names::UploadState::Open {
             // The abort finds the outcome, which the cluster can no longer report.
             self.liveness.give_up(advice.is_retired || state == names::UploadState::Published);
             return;
         }
+        self.leave(advice);
+    }
+
+    /// Gives up the cluster without a wait if the supernodes knew that it was down when they found the upload.
+    pub(super) fn follow_first_advice(&self, can_move: bool) {
+        let Some(advice) = self.first_advice.as_ref().filter(|advice| advice.is_down) else { return };
+        if can_move {
+            self.leave(advice);
+        } else if advice.has_other_clusters || advice.is_retired {
+            self.liveness.give_up(advice.is_retired);
+        }
+    }
+
+    /// Gives up the failed cluster if another one would take the file, or it is retired.
+    fn leave(&self, advice: &names::FailoverAdvice) {
         match ClusterId::try_from(advice.other_cluster_id.as_ref()) {
             Ok(other) if self.liveness.give_up(advice.is_retired) => {
                 tracing::info!(upload = %self.upload, cluster = self.cluster_name, "leaving a failed cluster");
-                failures.record_failover(other);
+                self.router.cluster_failures.record_failover(other);
             }
             Err(_) if advice.is_retired => {
                 self.liveness.give_up(true);

@@ -58,8 +58,8 @@ pub(super) struct OpenedUpload {
     pub(super) is_at_target: AtomicBool,
     pub(super) liveness: Arc<Liveness>,
     pub(super) ticket: TicketCache,
-    /// Whether there were other clusters when the upload was opened. `None` if the supernode runs release 0.4.0.
-    has_other_clusters: Option<bool>,
+    /// The advice in the reply that opened or found the upload. `None` if the supernode runs release 0.4.0.
+    pub(super) first_advice: Option<names::FailoverAdvice>,
     request: names::OpenUploadRequest,
     /// Set for a small file whose content is at hand, so that its steps follow each other without a pause.
     convoy: Option<ConvoyMember>,
@@ -125,7 +125,7 @@ pub(super) async fn open(
     let mut opened = open(key, false).await?;
     while let OpenOutcome::InCluster(session, UploadOutcome::Aborted) = &opened
         && options.key.is_some()
-        && session.has_other_clusters.is_some()
+        && session.first_advice.is_some()
     {
         let successor = session.key.successor(key.born);
         match open(successor, true).await {
@@ -191,7 +191,7 @@ async fn open_session(
         buffers: BufferPool::default(),
         is_at_target: AtomicBool::new(false),
         liveness: Arc::new(Liveness::new()),
-        has_other_clusters: wire.failover.as_ref().map(|advice| advice.has_other_clusters),
+        first_advice: wire.failover.clone(),
         router: Arc::clone(router),
         key,
         upload: UploadId::new(wire.upload_id),
@@ -258,7 +258,7 @@ impl OpenedUpload {
     }
 
     pub(super) fn may_fail_over(&self) -> bool {
-        self.has_other_clusters == Some(true)
+        self.first_advice.as_ref().is_some_and(|advice| advice.has_other_clusters)
     }
 
     /// Fails if the upload has given up its cluster.

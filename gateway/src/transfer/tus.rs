@@ -181,9 +181,7 @@ async fn append_to_upload(
 #[utoipa::path(delete, path = "/api/v1/uploads/{id}", tag = "uploads", params(Upload),
     responses((status = 204, description = "Cancelled")))]
 async fn cancel_upload(caller: Caller, Path(upload): Path<Upload>) -> Result<StatusCode, Problem> {
-    // Check that the upload is resumable: only resumable uploads have stored progress.
-    caller.uploads().load_progress(upload.id()?, u32::MAX).await?;
-    caller.uploads().abort(upload.id()?).await?;
+    caller.uploads().cancel_chunked(upload.id()?).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -3,10 +3,11 @@ use std::io::Write;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use dbfs_tests::until;
+use dbfs_tests::{Installation, Shape, signal, until};
 
 use super::web::{Reply, Web};
-use super::{MIB, Site, content};
+use super::{MIB, Site, content, gateway_urls};
+use crate::settings::SMALL_SEGMENTS;
 
 /// Returns the URL of a new upload to `/admin/file`.
 fn create(web: &Web, length: usize) -> String {
@@ -44,6 +45,41 @@ fn upload_finishes_through_another_gateway_after_a_kill() {
     with_offset(&other, 9 * MIB + 5).send("PATCH", &upload, &body[9 * MIB + 5..]).expect(204);
     assert!(site.read_with_cli("/admin/file") == body);
     assert_eq!(offset_of(&other, &upload), body.len());
+}
+
+#[test]
+fn upload_leaves_a_silent_cluster_if_it_is_empty_and_otherwise_waits_until_that_is_retired() {
+    let shape = Shape { supernodes: 1, clusters: 2, nodes: 1 };
+    let installation = Installation::start_with_gateways(shape, 1, SMALL_SEGMENTS);
+    installation.wait_for_status("both clusters", |it| (0..2).all(|at| it["clusters"][at]["accepts_files"] == true));
+    let beta = installation.find("beta-1").pid.unwrap();
+    let site = Site::new(installation.caller(), gateway_urls(&installation), installation);
+    let web = &site.web;
+    site.run("bucket set admin --place beta").ok();
+    let [moved, cancelled, resumed, lost] = [(); 4].map(|()| create(web, 6));
+    for upload in [&resumed, &lost] {
+        with_offset(web, 0).send("PATCH", upload, "abc").expect(204);
+    }
+    site.run("bucket set admin --place any").ok();
+
+    signal(beta, "STOP");
+    web.send("HEAD", &resumed, "").expect(503);
+    with_offset(web, 0).send("PATCH", &moved, "uvw").expect(204);
+    assert_eq!(offset_of(web, &moved), 3);
+    with_offset(web, 3).send("PATCH", &moved, "xyz").expect(204);
+    assert_eq!(site.read_with_cli("/admin/file"), b"uvwxyz");
+    assert_eq!(offset_of(web, &cancelled), 0);
+    web.send("DELETE", &cancelled, "").expect(204);
+    web.send("HEAD", &cancelled, "").expect(410);
+    with_offset(web, 3).send("PATCH", &resumed, "def").expect(503);
+
+    signal(beta, "CONT");
+    until("the cluster to return", || with_offset(web, 3).send("PATCH", &resumed, "def").status == 204);
+    assert_eq!(site.read_with_cli("/admin/file"), b"abcdef");
+
+    signal(beta, "KILL");
+    until("the retirement", || site.run("cluster retire beta --yes").code == 0);
+    until("the upload to end", || web.send("HEAD", &lost, "").status == 410);
 }
 
 #[test]

@@ -94,7 +94,8 @@ codes! {
         "restore the old value of chunkserver.cluster";
     ClusterNotFound, NotFound, "No cluster has this name.", "`dbfs status` shows all clusters";
     ClusterRetired, Conflict, "An administrator retired the cluster. The supernodes reject all its requests.", "create a new cluster under another name";
-    ClusterSilent, Unavailable, "A cluster did not commit an administrator's command in time. It may have no leader.",
+    ClusterSilent, Unavailable, "A cluster did not commit an administrator's command in time, or the cluster of a \
+        resumable upload does not answer. It may have no leader.",
         "check `dbfs status`, then run the command again";
     ClusterUnknown, Unavailable, "The cluster has not registered with the supernodes yet. It normally registers within seconds, with its next heartbeat.", "check chunkserver.supernodes in the configuration of its nodes";
     ClusterUnreachable, Unavailable, "The cluster of an upload has failed, and the upload could not start again in \

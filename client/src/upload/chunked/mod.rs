@@ -2,6 +2,7 @@
 //!
 //! A resumable upload saves the receipts of its chunks at the supernodes. Another process can then continue it without
 //! the earlier bytes. An incomplete last chunk is stored too, and is later read back, extended and stored again.
+//! If its cluster fails, a resumable upload moves while its offset is 0, and otherwise stays open until that returns.
 //!
 //! Invariant: the final chunk is never saved as progress. The offset of a continued upload therefore equals its full
 //! size only if the upload is published.
@@ -88,8 +89,9 @@ impl ChunkedUpload {
         Box::pin(async move {
             let saved = progress::load(router, id, u32::MAX).await?;
             let header = Header::decode(&saved.header)?;
-            let (session, outcome) = header.open(router).await?;
-            if session.upload != id {
+            let (session, outcome) = header.find(router).await?;
+            let has_moved = session.key != header.key;
+            if session.upload != id && !has_moved {
                 // The caller's credentials differ from those that opened the upload. Idempotency keys are scoped to an
                 // access key, so the call above opened a different upload, which must be aborted.
                 failed_upload::abort(router, session.upload).await.ok();
@@ -99,19 +101,68 @@ impl ChunkedUpload {
                     "the upload belongs to other credentials",
                 ));
             }
-            let mut upload = Self::new(header, Arc::clone(&session));
-            upload.pin();
-            if Box::pin(is_published(&session, outcome)).await? {
+            let mut upload = Self::new(header, session);
+            let offset = if has_moved { progress::load_offset(router, upload.id()).await? } else { Some(saved.offset) };
+            if offset.is_none() && matches!(outcome, UploadOutcome::Open) {
+                // The process that moved the upload has not finished that.
+                upload.target.save_header().await?;
+            }
+            let offset = offset.unwrap_or(0);
+            if Box::pin(upload.reattach(outcome, offset)).await? {
                 upload.offset = upload.size_max();
             } else {
-                upload.offset = upload.load_chunks(upload.index_at(saved.offset)).await?;
+                upload.offset = upload.load_chunks(upload.index_at(offset)).await?;
+            }
+            // Another process may have advanced the upload meanwhile.
+            if upload.offset > 0 {
+                upload.pin();
             }
             Ok(upload)
         })
     }
 
-    /// The id under which a resumable upload can be continued. That of another upload changes if its cluster fails
-    /// before a chunk is stored.
+    /// Contacts the cluster of a continued upload, or moves the upload. Returns whether it is published.
+    async fn reattach(&self, mut outcome: UploadOutcome, offset: u64) -> Result<bool, Error> {
+        if offset > 0 {
+            self.pin();
+        }
+        if matches!(outcome, UploadOutcome::Open) {
+            self.target.session().follow_first_advice(offset == 0);
+        }
+        loop {
+            let cause = match is_published(&self.target.session(), outcome).await {
+                Err(error) if error.is_cluster_unreachable() => error,
+                checked => return checked,
+            };
+            outcome = match Box::pin(self.target.fail_over(cause)).await {
+                Ok(_) => UploadOutcome::Open,
+                Err(error) if error.error_code() == ErrorCode::Published => return Ok(true),
+                Err(error) => return Err(error),
+            };
+        }
+    }
+
+    pub(crate) fn cancel(router: &Arc<Router>, id: UploadId) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            // Only resumable uploads have stored progress.
+            let saved = progress::load(router, id, u32::MAX).await?;
+            failed_upload::abort(router, id).await?;
+            if saved.offset > 0 {
+                return Ok(());
+            }
+            let Ok(header) = Header::decode(&saved.header) else { return Ok(()) };
+            match header.find(router).await {
+                Ok((session, UploadOutcome::Open | UploadOutcome::Published(_))) => {
+                    failed_upload::abort(router, session.upload).await
+                }
+                Err(error) if !error.is_upload_over() && !failed_upload::proves_absence(&error) => Err(error),
+                _ => Ok(()),
+            }
+        })
+    }
+
+    /// The id of the upload's session. It changes if the cluster fails before a chunk is stored. A resumable upload can
+    /// be continued under its earlier ids too, for as long as the supernodes recognise a retry.
     pub fn id(&self) -> UploadId {
         self.target.session().upload
     }
@@ -121,7 +172,7 @@ impl ChunkedUpload {
         CurrentId(Arc::clone(&self.target))
     }
 
-    /// Keeps the id from changing. If its cluster fails, the upload then fails too.
+    /// Keeps the id from changing. If its cluster fails, the upload then fails too, or must be resumed later.
     pub fn pin(&self) {
         self.target.pin();
     }
@@ -216,6 +267,7 @@ impl ChunkedUpload {
                 Ok(session.receipt(content, &self.chunks, publication))
             }
             Err(error) if resumable && !error.is_cluster_unreachable() => Err(error),
+            Err(_) if resumable && content.size > 0 => Err(self.target.suspension_error()),
             Err(error) => {
                 // With a key, a published version is compared with `content`.
                 let key = resumable.then_some(session.key);
@@ -237,9 +289,7 @@ impl ChunkedUpload {
             Box::pin(self.target.fail_over(error)).await?;
         }
         if self.options.resumable {
-            // The caller hands out the id.
-            self.pin();
-            progress::save(&self.router, self.id(), 0, 0, self.target.header().encode(), Vec::new()).await?;
+            self.target.save_header().await?;
         }
         Ok(())
     }
@@ -278,13 +328,6 @@ async fn is_published(session: &Arc<OpenedUpload>, outcome: UploadOutcome) -> Re
                     None => {
                         return Err(refusal(Kind::Retry, ErrorCode::OutcomePending, "the upload is being published"));
                     }
-                }
-            }
-            Err(error) if error.is_cluster_unreachable() => {
-                match failed_upload::abort(&session.router, session.upload).await {
-                    Ok(()) => "its cluster has failed".to_owned(),
-                    Err(error) if error.error_code() == ErrorCode::Published => return Ok(true),
-                    Err(error) => return Err(error),
                 }
             }
             registered => return registered.map(|()| false),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use common::error::Kind;
 use common::ids::UploadId;
 use proto::access::v1 as wire;
 
@@ -34,6 +35,15 @@ pub(crate) async fn save(
     let request = wire::SaveUploadProgressRequest { upload_id: upload.get(), from_offset, to_offset, header, parts };
     let call = Call::new(CallSpec::leader("save upload progress", router.supernodes()), request);
     decode::<wire::SaveUploadProgressRequest>(router.call_with_new_key(call)).await.map(drop)
+}
+
+/// The saved offset of `upload`; `None` if nothing was saved.
+pub(super) async fn load_offset(router: &Router, upload: UploadId) -> Result<Option<u64>, Error> {
+    match load(router, upload, u32::MAX).await {
+        Ok(saved) => Ok(Some(saved.offset)),
+        Err(error) if error.kind() == Kind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// Implements [`crate::handles::Uploads::load_progress`].

@@ -82,10 +82,23 @@ impl Header {
     }
 
     pub(super) async fn open(&self, router: &Arc<Router>) -> Result<(Arc<OpenedUpload>, UploadOutcome), Error> {
+        self.open_with(router, &self.upload_options()).await
+    }
+
+    /// Like [`Header::open`], but finds the last session of an upload that has moved to other clusters.
+    pub(super) async fn find(&self, router: &Arc<Router>) -> Result<(Arc<OpenedUpload>, UploadOutcome), Error> {
+        self.open_with(router, &UploadOptions { key: Some(self.key), ..self.upload_options() }).await
+    }
+
+    async fn open_with(
+        &self,
+        router: &Arc<Router>,
+        options: &UploadOptions,
+    ) -> Result<(Arc<OpenedUpload>, UploadOutcome), Error> {
         let ChunkedOptions { size, chunk_bytes_max, .. } = self.options;
         let expected = UploadHints { size, chunk_bytes_max: Some(chunk_bytes_max), ..UploadHints::default() };
         let path = self.path.parse().map_err(|_| unreadable_state_error())?;
-        match session::open(router, self.key, &path, expected, &self.upload_options()).await {
+        match session::open(router, self.key, &path, expected, options).await {
             Ok(OpenOutcome::InCluster(session, outcome)) => Ok((session, outcome)),
             Ok(OpenOutcome::Inline(_)) => Err(unreadable_state_error()),
             Err(error) if error.error_code() == ErrorCode::KeyExpired => {

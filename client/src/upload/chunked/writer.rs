@@ -129,6 +129,7 @@ impl ChunkBuffer {
     ///
     /// # Errors
     /// The chunk is empty, or no nodes accept it. After [`Error::is_cluster_unreachable`], the upload is aborted.
+    /// After `E_CLUSTER_SILENT`, a resumable upload can be continued.
     pub fn store(self) -> BoxFuture<'static, Result<StoredChunk, Error>> {
         let Self { shared, index, length, frames, .. } = self;
         Box::pin(async move {
