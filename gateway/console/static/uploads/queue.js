@@ -15,6 +15,7 @@ import { storedOffset } from "./tus.js";
  * @property {number} sent Bytes that have left the browser.
  * @property {number} stored Bytes that the gateway has acknowledged.
  * @property {string} message
+ * @property {boolean} [restarted] Whether the server has dropped the bytes of an earlier attempt.
  * @property {boolean} replace
  * @property {ReturnType<typeof replacePrompt>} mayReplace
  */

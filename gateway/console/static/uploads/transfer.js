@@ -2,6 +2,7 @@
 
 import { hasCode, hasStatus, Problem, sendBlob } from "../api/http.js";
 import { contentUrl } from "../api/paths.js";
+import { bytes } from "../ui/format.js";
 import { forget, save } from "./saved.js";
 import * as tus from "./tus.js";
 
@@ -16,9 +17,9 @@ const RETRY_DELAYS_MILLIS = [500, 1000, 2000, 4000, 8000, 15_000, 30_000];
  */
 export async function transfer(upload, file, signal, changed) {
   let failures = 0;
-  /** @param {number} bytes */
-  const onProgress = (bytes) => {
-    upload.sent = bytes;
+  /** @param {number} sent */
+  const onProgress = (sent) => {
+    upload.sent = sent;
     upload.message = "";
     changed();
   };
@@ -38,12 +39,21 @@ export async function transfer(upload, file, signal, changed) {
         continue;
       }
       const hasExpired = upload.url !== "" && hasStatus(error, 404, 410);
-      if (hasExpired) await reset(upload);
+      if (hasExpired) {
+        upload.restarted ||= upload.sent > 0;
+        await reset(upload);
+      }
+      // A response to HEAD has no problem document that could give the reason.
+      const isSuspended = upload.stored > 0 && hasStatus(error, 503);
       if (upload.stored > storedBefore) failures = 0;
       const delay = RETRY_DELAYS_MILLIS[failures++];
+      if (!delay && isSuspended) {
+        const advice = `Continue the upload later. Until it expires, it keeps its first ${bytes(upload.stored)}.`;
+        throw new Error(`The storage is unavailable. ${advice}`, { cause: error });
+      }
       if (!delay || !(hasExpired || isTemporary(error))) throw error;
       await checkReadable(file);
-      upload.message = "Interrupted. Trying again…";
+      upload.message = `${isSuspended ? "The storage is unavailable" : "Interrupted"}. Trying again…`;
       changed();
       await sleep(delay, signal);
     }

@@ -121,11 +121,12 @@ async function chooseAgain(upload) {
 }
 
 /** @param {Upload} upload */
-function statusText({ state, sent, size, message, file }) {
+function statusText({ state, sent, size, message, file, restarted }) {
   const progress = `${bytes(sent)} of ${bytes(size)}`;
+  const restart = restarted ? ". Started again, because the server dropped the first attempt." : "";
   return {
     waiting: "Waiting",
-    sending: message || progress,
+    sending: message || `${progress}${restart}`,
     paused: `Paused at ${progress}${file ? "" : ". Drop the file into its folder again to continue."}`,
     failed: message,
     skipped: "Skipped, because the file exists",
