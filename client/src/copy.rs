@@ -133,7 +133,9 @@ impl<'a> Files<'a> {
             // The upload cannot repeat a long stream in another cluster, but the source can be read again.
             for _ in 0..FAILOVERS_MAX {
                 match Box::pin(self.stream_copy(from, to, options.clone())).await {
-                    Err(error) if error.is_cluster_unreachable() => options.progress.record_restart(),
+                    Err(error) if error.is_cluster_unreachable() => {
+                        self.0.0.waits.report_restart(to, &options.progress, &error);
+                    }
                     outcome => return outcome,
                 }
             }

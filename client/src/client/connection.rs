@@ -29,8 +29,8 @@ impl Connection<'_> {
     }
 
     /// Calls `listener` with a sentence that says why a transfer or a call is waiting, for example for a busy server.
-    /// Waits are reported after 3 s, and at most every 10 s. Without a listener, they are logged. `listener` must not
-    /// block.
+    /// Waits are reported after 3 s, and at most every 10 s. Without a listener, they are logged. It also hears of
+    /// uploads that start again in another cluster. `listener` must not block.
     pub fn on_wait(self, listener: impl Fn(&str) + Send + Sync + 'static) {
         self.0.0.waits.set_listener(Arc::new(listener));
     }

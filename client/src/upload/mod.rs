@@ -169,7 +169,7 @@ async fn store_with_failover(
         let Ok(fresh) = new_key(router).await else { return Err(error) };
         key = key.successor(fresh.born);
         failovers += 1;
-        options.progress.record_restart();
+        router.waits.report_restart(path, &options.progress, &error);
     }
 }
 
