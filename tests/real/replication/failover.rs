@@ -82,6 +82,12 @@ async fn file_starts_again(installation: &Installation) {
     let (uploaded, state) = tokio::join!(client.upload(source(), &path, options), cut);
     let receipt = uploaded.unwrap();
     assert_ne!(receipt.cluster.as_ref(), Some(&state.cluster));
+    // Later files do not wait for that cluster, which the supernodes still hear.
+    for number in 0..FILES {
+        let later: RemotePath = format!("/admin/later-{number}").parse().unwrap();
+        let source = Source::generated(ByteCount::new(1000), number);
+        assert_eq!(client.upload(source, &later, UploadOptions::default()).await.unwrap().cluster, receipt.cluster);
+    }
     assert_eq!(client.connection().failovers(), 1);
 
     // A process that saved its state before the failover finds the published version (P4).
