@@ -53,7 +53,7 @@ fn upload_leaves_a_silent_cluster_if_it_is_empty_and_otherwise_waits_until_that_
     let installation = Installation::start_with_gateways(shape, 1, SMALL_SEGMENTS);
     installation.wait_for_status("both clusters", |it| (0..2).all(|at| it["clusters"][at]["accepts_files"] == true));
     let beta = installation.find("beta-1").pid.unwrap();
-    let site = Site::new(installation.caller(), gateway_urls(&installation), installation);
+    let mut site = Site::new(installation.caller(), gateway_urls(&installation), installation);
     let web = &site.web;
     site.run("bucket set admin --place beta").ok();
     let [moved, cancelled, resumed, lost] = [(); 4].map(|()| create(web, 6));
@@ -77,7 +77,7 @@ fn upload_leaves_a_silent_cluster_if_it_is_empty_and_otherwise_waits_until_that_
     until("the cluster to return", || with_offset(web, 3).send("PATCH", &resumed, "def").status == 204);
     assert_eq!(site.read_with_cli("/admin/file"), b"abcdef");
 
-    signal(beta, "KILL");
+    site.installation.process("beta-1").kill();
     until("the retirement", || site.run("cluster retire beta --yes").code == 0);
     until("the upload to end", || web.send("HEAD", &lost, "").status == 410);
 }
