@@ -18,6 +18,7 @@ use crate::commands::erasure::warnings_for;
 use crate::commands::preflight::{self, print_planned};
 use crate::commands::public::PublicPaths;
 use crate::context::Context;
+use crate::output::console::Console;
 use crate::output::failure::Failure;
 use options::{BucketOptions, list_settings};
 
@@ -100,27 +101,27 @@ async fn set(context: &Context, client: &Client, args: SetArgs) -> Result<(), Fa
             client.buckets().check_config(name, &config, ConfigureMode::Change).await?;
         }
     }
-    let mut printed_notes = BTreeSet::new();
+    let mut printed = BTreeSet::new();
     for name in names {
         args.bucket.name.value = name;
-        configure(context, client, &args, ConfigureMode::Change, &mut printed_notes).await?;
+        configure(context, client, &args, ConfigureMode::Change, &mut printed).await?;
     }
     Ok(())
 }
 
-/// Skips the notes in `printed_notes`, and adds the others to it.
+/// Skips the notes and warnings in `printed`, and adds the others to it.
 async fn configure(
     context: &Context,
     client: &Client,
     args: &ConfigureArgs,
     mode: ConfigureMode,
-    printed_notes: &mut BTreeSet<&'static str>,
+    printed: &mut BTreeSet<String>,
 ) -> Result<(), Failure> {
     let (name, config, is_new) = (&args.bucket.name.value, args.bucket.config(), mode == ConfigureMode::Create);
     let console = &context.console;
-    let mut note_once = |note: &'static str| {
-        if printed_notes.insert(note) {
-            console.note(note);
+    let mut print_once = |print: fn(&Console, &str), text: &str| {
+        if printed.insert(text.to_owned()) {
+            print(console, text);
         }
     };
     let settings = list_settings(&config);
@@ -128,29 +129,31 @@ async fn configure(
     if args.dry_run {
         client.buckets().check_config(name, &config, mode).await?;
         if !console.is_json() {
-            place_notes(&config, is_new).for_each(&mut note_once);
+            place_notes(&config, is_new).for_each(|note| print_once(Console::note, note));
         }
-        warnings.iter().for_each(|warning| console.warn(warning));
+        warnings.iter().for_each(|warning| print_once(Console::warn, warning));
         let options: Vec<_> = settings.iter().map(|it| format!("{} {}", it.key.replace('_', "-"), it.text)).collect();
         let (verb, colon) = (if is_new { "create" } else { "change" }, if options.is_empty() { "" } else { ": " });
         return print_planned(console, name, &format!("{verb} bucket {name}{colon}{}", options.join(", ")));
     }
     let bucket = client.buckets().configure(name, &config, mode).await?;
     if !console.is_json() {
-        place_notes(&config, is_new).chain(notes(&config, &bucket, is_new)).for_each(&mut note_once);
+        let all = place_notes(&config, is_new).chain(notes(&config, &bucket, is_new));
+        all.for_each(|note| print_once(Console::note, note));
     }
     let has_place = bucket.place.as_ref().is_some_and(|names| !names.is_empty());
     if let Some(tier) = bucket.tier.as_ref().filter(|_| has_place && (config.place.is_some() || config.tier.is_some()))
     {
         let tier = &tier.name;
-        console.warn(&format!("the place does not limit the tier {tier}; `--tier none` brings its chunks back"));
+        let warning = format!("the place does not limit the tier {tier}; `--tier none` brings its chunks back");
+        print_once(Console::warn, &warning);
     }
-    warnings.iter().for_each(|warning| console.warn(warning));
+    warnings.iter().for_each(|warning| print_once(Console::warn, warning));
     if config.public == Some(true) && !is_new {
         let path = RemotePath::root().join(&bucket.name)?;
         match PublicPaths::fetch(context, client, &path).await.describe(&path) {
             Some(grants) => console.warn(&console.name(&format!("the bucket's grants to everyone apply: {grants}"))),
-            None => note_once("nothing is public yet: see `dbfs grant add --everyone`"),
+            None => print_once(Console::note, "nothing is public yet: see `dbfs grant add --everyone`"),
         }
     }
     console.answer(&bucket, || {
