@@ -11,7 +11,7 @@ use mount::Errno;
 use crate::clients::connect;
 use crate::interfaces::s3::S3;
 use crate::mount::Mode;
-use crate::mount::driver::{Driver, REPLACE, block_on};
+use crate::mount::driver::{Driver, OpenFile, REPLACE, block_on};
 use crate::settings::{CHUNK, SMALL_CHUNKS, SMALL_SEGMENTS};
 
 /// Each writer begins this many uploads, so that the supernodes give some of them to the silent cluster.
@@ -127,6 +127,32 @@ fn uploads_in_progress_leave_a_cluster_that_only_their_client_cannot_reach() {
     ));
 }
 
+/// Returns new files that are open and stored as empty. The `other` mount has used all but the first.
+fn create_empty_files(mount: &Driver, other: Driver) -> [OpenFile; 4] {
+    mount.write("existing", b"").unwrap();
+    let files = ["refused", "linked", "moved", "written"].map(|name| mount.create(name, REPLACE).unwrap());
+    files.iter().for_each(|file| file.fsync().unwrap());
+    other.link("linked", "link").unwrap();
+    other.rename("moved", "renamed").unwrap();
+    other.write("written", b"by another mount").unwrap();
+    other.unmount();
+    files
+}
+
+/// Only the name that nobody else has used is removed, also after a retry.
+fn check_refused_files(mount: &Driver, new_files: [OpenFile; 4]) {
+    let content = vec![7; LENGTH];
+    for file in new_files.into_iter().rev() {
+        file.write_at(0, &content).unwrap();
+        assert_eq!(file.close(), Err(Errno::HOSTDOWN));
+    }
+    assert_eq!(mount.write("refused", &content), Err(Errno::HOSTDOWN));
+    assert_eq!(mount.write("existing", &content), Err(Errno::HOSTDOWN));
+    assert_eq!(mount.list("").unwrap(), ["existing", "link", "linked", "renamed", "written"]);
+    mount.write("refused", b"").unwrap();
+    assert_eq!(mount.stat("refused").unwrap().size, 0);
+}
+
 #[test]
 fn writes_leave_a_silent_cluster_and_synchronous_ones_are_refused() {
     let shape = Shape { supernodes: 1, clusters: 2, nodes: 1 };
@@ -144,8 +170,7 @@ fn writes_leave_a_silent_cluster_and_synchronous_ones_are_refused() {
     let attach = |path: &str| Driver::attach(&mounts_client, path.parse().unwrap(), Mode::Shared, |_| {}).unwrap();
     let mount = attach("/admin");
     let mut synchronous = attach("/vault");
-    let refused = synchronous.create("refused", REPLACE).unwrap();
-    refused.fsync().unwrap();
+    let new_files = create_empty_files(&synchronous, attach("/vault"));
     let caller = installation.caller();
 
     signal(installation.find("beta-1").pid.unwrap(), "STOP");
@@ -169,7 +194,8 @@ fn writes_leave_a_silent_cluster_and_synchronous_ones_are_refused() {
     installation.run(["upload", tree.join("0").to_str().unwrap(), "/vault/cli"]).fails(5, "E_NOT_ENOUGH_CLUSTERS");
     let reply = s3_client(&installation, "vault").send("PUT", "s3", &[], &vec![7; LENGTH]).expect(503);
     assert!(reply.text().contains("requires 2 clusters"), "{}", reply.text());
-    refused.write_at(0, &vec![7; LENGTH]).unwrap();
-    assert_eq!(refused.close(), Err(Errno::HOSTDOWN));
-    assert_eq!(synchronous.close().unsaved_files, 1);
+    check_refused_files(&synchronous, new_files);
+    assert_eq!(synchronous.close().unsaved_files, 6);
+    let trash = installation.run(["--json", "trash", "list", "/vault"]).ok().out;
+    assert!(!trash.contains("/vault/refused"), "{trash}");
 }

@@ -58,7 +58,10 @@ impl Filesystem {
         let entry = self.create_node(parent, name, new, Some(opening)).await?;
         let mode = OpenMode { truncates: false, ..opening.mode };
         let open = OpenFile { id: entry.id, mode, session: self.session };
-        let handle = self.files.add_handle(&mut self.context.state(), open)?;
+        let state = &mut *self.context.state();
+        let handle = self.files.add_handle(state, open)?;
+        let place = state.tree.place(parent, name)?;
+        state.tree.file(entry.id)?.created_at = Some(Box::new(place));
         Ok(CreatedFile { entry, handle })
     }
 

@@ -44,6 +44,7 @@ impl Filesystem {
             self.delegator.note_call_in_parent(directory, Intent::Read).await;
             self.delegator.note_call(directory, Intent::Read).await;
         }
+        self.context.wait_for_withdrawals_in(directory).await?;
         self.rewind_if_before(handle, position)?;
         loop {
             let cursor = {

@@ -39,6 +39,7 @@ impl Filesystem {
         let may_be_repetition = self.names.has_contended_names();
         let was_contended = self.names.is_contended(parent, name);
         let entry = EntryName::new(parent, name);
+        self.context.wait_for_withdrawal(&entry).await?;
         let Some(id) = self.names.find_for_kernel(&entry).await? else { return Ok(None) };
         let state = &mut *self.context.working_state()?;
         // An outage must not use up the period in which the kernel repeats its call.

@@ -91,6 +91,7 @@ impl Filesystem {
             self.names.check_cached_path(target.parent).await?;
         }
         for entry in change.entries() {
+            self.context.wait_for_withdrawal(entry).await?;
             self.check_locks(entry.parent, &entry.name).await?;
         }
         // Even a link or a move that is sent at once can give the queued changes of other calls a new path.

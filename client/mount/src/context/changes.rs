@@ -64,6 +64,20 @@ impl Context {
         self.working_state().map(drop)
     }
 
+    /// Waits while the mount removes a refused file from `entry`.
+    pub(crate) async fn wait_for_withdrawal(&self, entry: &EntryName) -> Result<()> {
+        self.wait_for_state(|state| !state.tree.withdrawals.contains(entry)).await
+    }
+
+    /// Waits for the withdrawals that have begun in `directory`.
+    pub(crate) async fn wait_for_withdrawals_in(&self, directory: NodeId) -> Result<()> {
+        let begun = Vec::from_iter(self.state().tree.withdrawals.iter().filter(|it| it.parent == directory).cloned());
+        for entry in &begun {
+            self.wait_for_withdrawal(entry).await?;
+        }
+        Ok(())
+    }
+
     /// Waits until no other request depends on the name and the version of the file. Does nothing for a directory.
     pub(crate) async fn take_turn(&self, id: Option<NodeId>) -> Option<OwnedMutexGuard<()>> {
         let turn = Arc::clone(&self.state().tree.file(id?).ok()?.turn);

@@ -27,6 +27,10 @@ impl OpenFiles {
             state.tree.file(id)?.mark_truncated_by_open();
         }
         let file = state.tree.file(id)?;
+        // The `open` of a retry can overtake the release of the handle whose content was refused.
+        if mode.writes && file.state().failure().is_none() {
+            file.created_at = None;
+        }
         file.users += 1;
         file.overwriters += u32::from(mode.overwrites());
         state.tree.hold(id);
@@ -87,6 +91,9 @@ impl OpenFiles {
         self.locks.record_reliance(node, session);
         let file = node.file()?;
         file.refused_write = None;
+        if file.users == 0 {
+            file.created_at = None;
+        }
         if size == file.content().size && !is_incomplete {
             node.pending.insert(MODIFIED_NANOS.to_owned(), Some(time.to_string()));
         } else {

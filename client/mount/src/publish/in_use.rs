@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use super::Publisher;
+use super::withdrawal::Withdrawal;
+use crate::error::Errno;
 use crate::state::State;
 use crate::state::file::{AbandonedContent, File};
 use crate::state::node::{Link, NodeId};
@@ -61,7 +63,8 @@ impl Publisher {
         state.tree.release_to_cache(id);
     }
 
-    /// Once nobody has the file open, gives up content that was refused. The name then shows the stored file again.
+    /// Once nobody has the file open, gives up content that was refused. The name then shows the stored file again,
+    /// unless that is withdrawn.
     pub(super) fn settle_failure(&self, state: &mut State, id: NodeId) {
         let Ok(location) = state.tree.location(id) else { return };
         let Ok(node) = state.tree.node(id) else { return };
@@ -69,11 +72,17 @@ impl Publisher {
         let abandoned = node.file().ok().and_then(File::settle_failure).filter(|_| node.link != Link::Removed);
         let Some(AbandonedContent { content, failure }) = abandoned else { return };
         self.forget_creation(id);
-        self.record_refusal(&location, &content.base, is_interim || content.base.size == 0, &failure.error);
+        let is_fragment = is_interim || content.base.size == 0;
+        let marking = self.record_refusal(&location, &content.base, is_fragment, &failure.error);
+        let lacks_clusters = failure.error.errno == Errno::HOSTDOWN;
+        let withdrawal = Withdrawal::of_new_file(node, &location, &content.base).filter(|_| lacks_clusters);
         node.pending.clear();
         node.is_uncached = false;
         self.context.forget_name_in_kernel(node.entry_name());
         state.tree.disown(id);
+        if let Some(withdrawal) = withdrawal {
+            self.withdraw(state, withdrawal, marking);
+        }
         if !failure.is_reported {
             *self.unreported.lock() = Some(failure.error);
         }

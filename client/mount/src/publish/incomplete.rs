@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 
@@ -20,17 +21,26 @@ use crate::state::refusals::{Refusal, insert_bounded};
 /// For how long after a refused rename its file cannot be opened for reading.
 const COPY_PERIOD: Duration = Duration::from_secs(5);
 
+/// The request that marks a version as incomplete. It need not be polled.
+pub(super) type Marking = BoxFuture<'static, Result<()>>;
+
 impl Publisher {
     /// Records that the content that was to follow the version `stored` has not reached the file.
-    pub(super) fn record_refusal(&self, at: &Location, stored: &Base, is_fragment: bool, error: &Error) {
+    pub(super) fn record_refusal(
+        &self,
+        at: &Location,
+        stored: &Base,
+        is_fragment: bool,
+        error: &Error,
+    ) -> Option<Marking> {
         if stored.version == 0 {
-            return;
+            return None;
         }
         // The kernel would repeat a call after `ESTALE`.
         let error = if error.is_outdated() { Error::INCOMPLETE } else { error.clone() };
         let refusal = Refusal { digest: stored.digest.clone(), is_fragment, error };
         insert_bounded(&mut self.incomplete.lock().refusals, at.number, refusal);
-        if is_fragment && !stored.is_incomplete && self.servers.client.mounts().fences_writes() {
+        (is_fragment && !stored.is_incomplete && self.servers.client.mounts().fences_writes()).then(|| {
             let mark = wire::SetAttributes {
                 place: Some(at.place.clone()),
                 number: at.number,
@@ -39,8 +49,8 @@ impl Publisher {
             };
             let servers = Arc::clone(&self.servers);
             let time = self.context.next_time();
-            drop(self.context.tasks.start(async move { servers.change(time, Action::SetAttributes(mark)).await }));
-        }
+            self.context.tasks.start(async move { servers.change(time, Action::SetAttributes(mark)).await })
+        })
     }
 
     /// Call this before a use of the file ends. After the last one, no program can repeat a refused write.

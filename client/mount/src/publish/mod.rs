@@ -12,6 +12,7 @@ mod interim;
 mod new_files;
 mod outcome;
 mod stream;
+mod withdrawal;
 
 pub(crate) mod links;
 mod rounds;

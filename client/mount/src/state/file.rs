@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use client::upload::{Draft, DraftChunk};
 use common::time::Instant;
-use proto::mounts::v1::{Disposal, ExpectedFile};
+use proto::mounts::v1::{Disposal, ExpectedFile, Place};
 use tokio::sync::Mutex;
 
 use super::growth::Growth;
@@ -47,6 +47,8 @@ pub(crate) struct File {
     pub(crate) stored: StoredVersion,
     /// The stored file that the first publication replaces, because this one was renamed over it.
     pub(crate) replaced: Option<Box<ExpectedFile>>,
+    /// Where an `open` has created the file. Cleared when a later call begins to change it.
+    pub(crate) created_at: Option<Box<Place>>,
     /// The number of the handle that made the last change, unless that was a truncation.
     writer: Option<u64>,
     /// Open handles, and calls that wait for a publication.

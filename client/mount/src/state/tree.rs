@@ -3,7 +3,7 @@
 //! Invariant: a node is `Linked` if and only if its parent lists it. A node stays in memory while it has references or
 //! children, so queued changes and unpublished data are never evicted.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::num::NonZeroU64;
 use std::time::Duration;
 
@@ -36,6 +36,8 @@ pub(crate) struct Tree {
     /// The policy of all nodes, if the mount is exclusive.
     pub(super) lease: Option<Policy>,
     pub(crate) delegations: Delegations,
+    /// The names that `publish/withdrawal.rs` is removing.
+    pub(crate) withdrawals: HashSet<EntryName>,
     root_path: RemotePath,
     /// The mount shows nothing but one snapshot, so its numbers need not differ from those of the live files.
     is_one_snapshot: bool,
@@ -70,6 +72,7 @@ impl Tree {
             ttl,
             lease,
             delegations: Delegations::default(),
+            withdrawals: HashSet::new(),
             root_path,
             is_one_snapshot,
             owner,
@@ -264,6 +267,17 @@ impl Tree {
         directory.is_complete = false;
         directory.evictions += 1;
         self.drop_name(parent, name);
+    }
+
+    /// Records that the file `number` may have lost the name `entry`. Earlier replies may still have it.
+    pub(crate) fn end_withdrawal(&mut self, entry: &EntryName, number: u64) {
+        self.withdrawals.remove(entry);
+        let child = self.child(entry.parent, &entry.name).ok().flatten();
+        if child.and_then(|id| self.nodes.get(&id)).is_some_and(|node| node.number == number) {
+            self.forget_entry(entry.parent, &entry.name);
+        }
+        let tick = self.next_tick();
+        self.directory(entry.parent).map(|directory| directory.forgotten_at = tick).ok();
     }
 
     /// Records that this mount has changed the node, so that replies to earlier requests are ignored.

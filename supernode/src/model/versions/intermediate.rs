@@ -1,8 +1,8 @@
 //! Saves and intermediate states.
 //!
 //! The write that replaces a version marks it as an *intermediate state* if it continues the open file that stored the
-//! version (`write/by_mount.rs`), or appends to a version that was itself appended to (`write/growth.rs`). Every other
-//! version is a *save*.
+//! version (`write/by_mount.rs`), or appends to a version that was itself appended to (`write/growth.rs`). A mount
+//! may also discard an empty version whose content was refused. Every other version is a *save*.
 //!
 //! Invariant (P6): only intermediate states are discarded or thinned. No later event turns a save into one.
 

@@ -40,7 +40,10 @@ impl Authorized<'_> {
             && row.user == self.user
             && self.has_rights(Rights::DELETE)
         {
-            disposal.is_intermediate |= row.id.get() == continued && !self.is_last_versioned(row);
+            // An empty version whose content was refused is no save.
+            let is_withdrawn =
+                row.id.get() == discard_version && row.size_bytes == 0 && inode::of_version(row).is_incomplete;
+            disposal.is_intermediate |= (row.id.get() == continued || is_withdrawn) && !self.is_last_versioned(row);
             if disposal.is_intermediate && row.id.get() == discard_version {
                 disposal.discarded = Some(row.id);
                 disposal.is_shared = level >= old_levels::SAFEGUARDS && self.other_mount_may_need(row)?;

@@ -178,6 +178,10 @@ impl Drill<'_> {
                 Task::WriteSync => check_refused(&attempts, cut),
             };
             self.record(&worker.name, verdict);
+            if worker.task != Task::Read {
+                let result = poll(PATIENCE, || check_no_empty_file(survivor.console(), worker.task, &attempts));
+                self.check(&format!("{} leaves no empty file", worker.name), result);
+            }
             if worker.task != Task::WriteSync {
                 self.show_errors(worker, cut);
             }
@@ -205,6 +209,7 @@ impl Drill<'_> {
         });
         self.verify(paris, Task::WriteSync, |_| true);
         self.verify(paris, Task::WriteAsync, |write| write.ended <= whole || !lost.contains(write.file.path.as_str()));
+        // A mount that is cut off or killed between a creation and its content may leave an empty file.
         for bucket in [SYNC_BUCKET, ASYNC_BUCKET] {
             let files = list(paris.console(), bucket).unwrap_or_default();
             let empty = files.iter().filter(|file| file["size"] == 0).filter_map(|file| file["path"].as_str());
@@ -327,6 +332,14 @@ fn check_outage_status(status: &Value, lost: &Site, console: &Machine) -> Result
     }
     let names_site = status["problems"].to_string().contains(&format!("site {}", lost.name));
     if names_site { Ok(()) } else { Err("no problem names the site".to_owned()) }
+}
+
+/// No client writes an empty file, so such a file is the remainder of a failed attempt.
+fn check_no_empty_file(console: &Machine, task: Task, attempts: &[Attempt]) -> Result<(), String> {
+    let files = list(console, task.bucket())?;
+    let empty = files.iter().filter(|file| file["size"] == 0).filter_map(|file| file["path"].as_str());
+    let left = Vec::from_iter(empty.filter(|path| attempts.iter().any(|attempt| attempt.file.path == *path)));
+    if left.is_empty() { Ok(()) } else { Err(left.join(", ")) }
 }
 
 fn list(console: &Machine, bucket: &str) -> Result<Vec<Value>, String> {
