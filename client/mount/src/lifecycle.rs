@@ -127,7 +127,7 @@ impl Filesystem {
             staging_bytes: self.context.staging.disk_bytes(),
             failovers: self.servers.client.connection().failovers(),
             cache: self.servers.cache.statistics(),
-            queued_changes: state.queue.count_unfinished(),
+            queued_changes: state.queue.count_unfinished() + state.tree.stalled.len() as u64,
             delegations: state.tree.delegations.in_use().count() as u64,
             inodes: state.tree.len() as u64,
             open_files: state.handles.files().len() as u64,

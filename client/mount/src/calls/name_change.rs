@@ -116,6 +116,9 @@ impl Filesystem {
         ChangedNodes { gains_name, loses_name }: ChangedNodes,
         build: impl FnOnce(&mut State) -> Result<Action>,
     ) -> Result<SentChange> {
+        for id in gains_name.into_iter().chain(loses_name) {
+            self.context.wait_for_stalled_edits(id).await?;
+        }
         let entries = change.entries();
         let directories: Vec<NodeId> = entries.iter().map(|entry| entry.parent).collect();
         let reduce: fn(&mut Tree, NodeId) =

@@ -55,7 +55,12 @@ impl Context {
         ChangeInFlight { context: Arc::clone(self), id }
     }
 
-    /// Waits until everything that is queued has been sent.
+    /// Waits for the stalled edit of the file `root`, or for those below the directory `root`.
+    pub(crate) async fn wait_for_stalled_edits(&self, root: NodeId) -> Result<()> {
+        self.wait_for_state(|state| !state.tree.has_stalled_edit(root)).await
+    }
+
+    /// Waits until everything that is queued has been sent, or has stalled.
     pub(crate) async fn drain(&self) -> Result<()> {
         let drained = self.working_state()?.queue.request_drain();
         if let Some(drained) = drained {

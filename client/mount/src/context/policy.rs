@@ -39,7 +39,8 @@ impl Context {
 
     pub(crate) fn lose_delegations(&self, state: &mut State) {
         self.counts.lock().lost_delegations += state.tree.delegations.count_kept();
-        self.give_up_delegations(state);
+        state.tree.delegations.lose_all();
+        self.notify_change();
     }
 
     /// Call this when the cache may differ from the supernodes.

@@ -13,6 +13,7 @@ use super::Delegator;
 use crate::context::changes::ChangeInFlight;
 use crate::error::Result;
 use crate::report::Statistics;
+use crate::state::State;
 use crate::state::delegations::Recalls;
 use crate::state::node::{Link, NodeId};
 use crate::state::tree::Tree;
@@ -42,6 +43,7 @@ impl Delegator {
                     let state = &mut *self.context.state();
                     let recalls = state.tree.delegations.finish_poll(&known, &reply, sent);
                     count_recalls(&mut state.tree, &mut self.context.counts.lock(), recalls);
+                    state.tree.record_stalled_use(self.context.now());
                     state.tree.delegations.give_up_unused(self.context.now());
                     self.context.notify_change();
                 }
@@ -55,9 +57,17 @@ impl Delegator {
     }
 
     async fn drain_recalled(&self) -> Result<()> {
+        let needs_drain = |state: &mut State| {
+            let stalled = state.tree.delegations_with_stalled_edits();
+            state.tree.delegations.needs_drain(&stalled)
+        };
+        let finish_drain = |state: &mut State| {
+            let stalled = state.tree.delegations_with_stalled_edits();
+            state.tree.delegations.finish_drain(&stalled);
+        };
         loop {
-            self.context.wait_for_state(|state| state.tree.delegations.needs_drain()).await?;
-            self.publisher.with_all_sent(|state| state.tree.delegations.finish_drain()).await?;
+            self.context.wait_for_state(needs_drain).await?;
+            self.publisher.with_all_sent(finish_drain).await?;
         }
     }
 

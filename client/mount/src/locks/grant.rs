@@ -205,6 +205,7 @@ impl FileLocks {
         let Some(place) = place else { return Ok(()) };
         // Queued content may rely on the lock.
         context.drain().await?;
+        context.wait_for_state(|state| !state.tree.has_stalled_edit_under_lock()).await?;
         let changed =
             servers.commit(wire::Change { action: Some(self.to_action(place, mode)), ..Default::default() }).await;
         if mode == LockMode::None {

@@ -17,6 +17,7 @@ mod withdrawal;
 pub(crate) mod links;
 mod rounds;
 pub(crate) mod space;
+mod stalled;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -87,6 +88,7 @@ impl Publisher {
     pub(crate) async fn sync(self: &Arc<Self>) -> Result<()> {
         self.store_deferred_creations().await?;
         self.context.drain().await?;
+        self.context.wait_for_stalled_edits(NodeId::ROOT).await?;
         self.unreported.lock().take().map_or(Ok(()), Err)
     }
 }

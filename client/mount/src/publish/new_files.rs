@@ -131,10 +131,11 @@ impl Publisher {
         let delegation = state.tree.delegations.take_unreported()?;
         let mut others = self.context.announced();
         others.extend(self.new_files.lock().keys().copied().map(Subject::Node));
+        others.extend(state.tree.stalled.iter().copied().map(Subject::Node));
         state.list_unsent(delegation, &others)
     }
 
-    /// Sends every change that the mount holds back, and runs `then` before a call can add another one.
+    /// Sends every change that the mount holds back, except stalled edits. Runs `then` before a call can add another.
     pub(crate) async fn with_all_sent(self: &Arc<Self>, then: impl FnOnce(&mut State)) -> Result<()> {
         self.context.state().queue.pause();
         let _pause = Pause(self);

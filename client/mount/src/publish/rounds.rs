@@ -2,11 +2,12 @@
 //!
 //! A round takes everything that is queued, and sends it in four steps: the log of names in order, the content of
 //! files in parallel, hard links, and then attributes. Invariant: rounds do not overlap, so after a round the servers
-//! have the names that the tree had when the round began.
+//! have the names that the tree had when the round began. Only an edit that waits for its cluster outlasts its round.
 //!
 //! A refused file, link or attribute affects only itself. Any other refusal leaves the tree different from the
 //! servers'. An exclusive mount then fails, and any other one gives up its delegations.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{FutureExt, StreamExt, stream};
@@ -17,7 +18,8 @@ use proto::mounts::{REQUEST_BYTES_MAX, v1 as wire};
 
 use super::Publisher;
 use super::links::QueuedLink;
-use crate::context::changes::{Announcement, ChangeInFlight};
+use super::stalled::Queued;
+use crate::context::changes::Announcement;
 use crate::error::{Errno, Error, Result};
 use crate::state::State;
 use crate::state::node::{Body, NodeId};
@@ -37,13 +39,6 @@ const BATCHES_IN_FLIGHT_MAX: usize = 2;
 const UPLOADS_IN_FLIGHT_MAX: usize = 64;
 /// The room that a request keeps for the framing of its changes.
 const FRAMING_BYTES: usize = 1024;
-
-/// A file that a round publishes.
-struct Queued {
-    id: NodeId,
-    job: Job,
-    _change: ChangeInFlight,
-}
 
 #[derive(Default)]
 struct Round {
@@ -77,7 +72,7 @@ impl Publisher {
         Ok(announcement)
     }
 
-    pub(super) async fn send_rounds(&self) {
+    pub(super) async fn send_rounds(self: &Arc<Self>) {
         while self.context.working_state().is_ok() {
             self.wait_until(|queue| queue.len() > 0).await;
             self.context.clock.timeout(SETTLE_TIME, self.wait_until(Queue::is_awaited)).await;
@@ -106,6 +101,10 @@ impl Publisher {
         let mut round = Round { number, log, ..Round::default() };
         let mut directories = Vec::new();
         for id in nodes {
+            if state.tree.node(id).is_ok_and(|node| node.bypasses_queue) {
+                round.nodes.push(id);
+                continue;
+            }
             match state.tree.file(id).map(|file| file.ready()) {
                 Ok(Some(ready)) if !is_awaited && now.since(ready.taken_at) < SETTLE_TIME => {
                     state.queue.postpone(id, ready.content.size);
@@ -137,7 +136,7 @@ impl Publisher {
     }
 
     /// Returns why the mount cannot continue.
-    async fn send_round(&self, round: Round) -> Result<(), String> {
+    async fn send_round(self: &Arc<Self>, round: Round) -> Result<(), String> {
         let Round { number, log, files, links, attributes, nodes } = round;
         let adds_entries = !log.is_empty() || !links.is_empty() || files.iter().any(|file| !file.job.stored.exists());
         self.send_in_order(log, |error| self.record_refused_name(error)).await?;
@@ -147,8 +146,10 @@ impl Publisher {
             job.is_shared()
                 && (content.uses_base() || content.has_only_appends() || (content.is_emptied() && content.size == 0))
         };
-        let (inline, uploaded): (Vec<_>, Vec<_>) =
-            files.into_iter().partition(|file| self.uploader.fits_inline(&file.job) && !may_merge(&file.job));
+        // The rest of a truncated file may have to come from a cluster.
+        let may_stall = |job: &Job| job.content.uses_base() && job.content.base.size > job.content.size;
+        let is_batched = |job: &Job| self.uploader.fits_inline(job) && !may_merge(job) && !may_stall(job);
+        let (inline, uploaded): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| is_batched(&file.job));
         let inline = stream::iter(batches(inline, |file| put_bytes_max(&file.job)));
         tokio::join!(
             FutureExt::boxed(inline.for_each_concurrent(BATCHES_IN_FLIGHT_MAX, |batch| self.send_inline(batch))),
@@ -228,11 +229,6 @@ impl Publisher {
             outcomes.into_iter().filter_map(Result::err).try_for_each(&on_refusal)?;
         }
         Ok(())
-    }
-
-    async fn send_upload(&self, file: Queued) {
-        let _turn = self.context.take_turn(Some(file.id)).await;
-        self.finish_job(file.id, &file.job, self.uploader.store(&file.job).await).ok();
     }
 
     async fn send_inline(&self, batch: Vec<Queued>) {

@@ -51,7 +51,10 @@ impl Publisher {
         let _in_use = is_reported.then(|| self.begin_use(&mut self.context.state(), id));
         match self.submit_when_complete(id, occasion).await? {
             Some(file) => self.publish(file).await?,
-            None => self.context.drain().await?,
+            None => {
+                self.context.drain().await?;
+                self.context.wait_for_stalled_edits(id).await?;
+            }
         }
         if is_reported {
             self.context.working_state()?.tree.file(id)?.report_failure()?;
@@ -121,6 +124,8 @@ impl Publisher {
         if may_displace || context.working_state()?.must_send_before_submission(id) {
             context.drain().await?;
         }
+        // A save may be waiting behind the stalled one, and must not be replaced.
+        context.wait_for_stalled_edits(id).await?;
         if occasion != Occasion::Interim {
             Box::pin(self.stream_rest(id)).await?;
         }
@@ -160,7 +165,7 @@ impl Publisher {
         }
     }
 
-    async fn send_attributes(&self, id: NodeId) -> Result<()> {
+    pub(super) async fn send_attributes(&self, id: NodeId) -> Result<()> {
         let change = {
             let mut state = self.context.working_state()?;
             let node = state.tree.node(id)?;

@@ -31,7 +31,10 @@ impl Tree {
             let policy = self.delegations.get(node.delegation?)?.policy;
             Some(if node.is_partly_covered() { Policy::WriteThrough } else { policy })
         };
-        self.lease.or_else(of_delegation).unwrap_or_default()
+        match self.lease.or_else(of_delegation).unwrap_or_default() {
+            Policy::WriteBack if self.nodes.get(&id).is_some_and(|node| node.bypasses_queue) => Policy::WriteThrough,
+            policy => policy,
+        }
     }
 
     /// The policy for a call that involves several nodes. It is `Shared` unless one delegation covers them all.

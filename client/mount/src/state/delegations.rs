@@ -18,6 +18,8 @@ const DEFAULT_TRUST: Duration = Duration::from_secs(5);
 const HELD_MAX: usize = 64;
 /// An unused delegation is returned after this many periods of trust.
 const IDLE_PERIODS: u32 = 12;
+/// The supernodes have revoked a recalled delegation after this many, even if an election has intervened.
+const RECALL_PERIODS_MAX: u32 = 28;
 
 /// A reading of both clocks. The monotonic one stands still while the machine sleeps.
 #[derive(Clone, Copy, Default)]
@@ -42,6 +44,10 @@ pub(crate) struct Delegation {
     confirmed_at: Moment,
     used_at: Instant,
     report: QueueReport,
+    /// When the supernodes recalled the queue.
+    recalled_at: Option<Moment>,
+    /// Other clients may proceed without the mount's changes.
+    is_lost: bool,
 }
 
 /// Whether the supernodes need to know the paths in the queue. See `unsent.rs`.
@@ -59,6 +65,10 @@ impl Delegation {
         if !self.policy.defers_creation() {
             self.policy = self.allowed;
         }
+    }
+
+    fn needs_drain(&self, has_stalled_edit: bool) -> bool {
+        self.allowed < self.policy && (self.is_lost || !has_stalled_edit)
     }
 
     fn needs_report(&self) -> bool {
@@ -112,6 +122,8 @@ impl Delegations {
                 confirmed_at: sent,
                 used_at: sent.monotonic,
                 report: QueueReport::Unwanted,
+                recalled_at: None,
+                is_lost: false,
             },
         );
         id
@@ -140,6 +152,12 @@ impl Delegations {
         self.held.values_mut().for_each(|it| it.limit_to(Policy::Shared));
     }
 
+    /// Like [`Delegations::give_up_all`], after the supernodes have not renewed them.
+    pub(crate) fn lose_all(&mut self) {
+        self.give_up_all();
+        self.held.values_mut().for_each(|it| it.is_lost = true);
+    }
+
     /// Gives up the delegations that are idle or too many.
     pub(crate) fn give_up_unused(&mut self, now: Instant) {
         let mut kept: Vec<_> = self.held.values_mut().filter(|it| it.allowed.trusts_cache()).collect();
@@ -151,9 +169,9 @@ impl Delegations {
         }
     }
 
-    /// Whether a delegation waits until the mount has stored its changes.
-    pub(crate) fn needs_drain(&self) -> bool {
-        self.held.values().any(|it| it.allowed < it.policy)
+    /// Whether a delegation waits until the mount has stored its changes. Those in `stalled` also wait for an edit.
+    pub(crate) fn needs_drain(&self, stalled: &[DelegationId]) -> bool {
+        self.held.iter().any(|(id, it)| it.needs_drain(stalled.contains(id)))
     }
 
     /// Whether another client waits for a queue whose paths the mount has not reported.
@@ -168,9 +186,10 @@ impl Delegations {
         Some(*id)
     }
 
-    /// Call this only while the mount holds no change back.
-    pub(crate) fn finish_drain(&mut self) {
-        self.held.values_mut().for_each(|it| it.policy = it.allowed);
+    /// Call this only while the mount holds no change back, except edits below the delegations in `stalled`.
+    pub(crate) fn finish_drain(&mut self, stalled: &[DelegationId]) {
+        let drained = self.held.iter_mut().filter(|(id, it)| it.needs_drain(stalled.contains(id)));
+        drained.for_each(|(_, it)| it.policy = it.allowed);
     }
 
     /// The delegations that were lowered without the supernodes' knowledge.
@@ -213,19 +232,25 @@ impl Delegations {
                 confirmed_at: sent,
                 used_at: sent.monotonic,
                 report: QueueReport::Unwanted,
+                recalled_at: None,
+                is_lost: false,
             };
             let held = self.held.entry(DelegationId(current.id)).or_insert(missed);
             recalls.count += u64::from(held.allowed > current.kind().into());
             held.limit_to(current.kind().into());
             if current.kind() < wire::DelegationKind::WriteBack && held.report == QueueReport::Unwanted {
                 held.report = QueueReport::Wanted;
+                held.recalled_at = Some(sent);
             }
+            held.is_lost |= held.recalled_at.is_some_and(|at| sent.since(at) >= self.trust * RECALL_PERIODS_MAX);
             if sent.monotonic > held.confirmed_at.monotonic {
                 held.confirmed_at = sent;
             }
         }
         for gone in known.iter().filter(|known| reply.delegations.iter().all(|it| it.id != known.id)) {
-            if let Some(held) = self.held.get_mut(&DelegationId(gone.id)).filter(|it| it.allowed.trusts_cache()) {
+            let Some(held) = self.held.get_mut(&DelegationId(gone.id)) else { continue };
+            held.is_lost = true;
+            if held.allowed.trusts_cache() {
                 recalls.lost.push(held.root);
                 held.limit_to(Policy::Shared);
             }
@@ -274,11 +299,34 @@ mod tests {
         let lowered = [to_wire(id, Policy::WriteThrough)];
         let known = table.begin_poll();
         assert_eq!(table.finish_poll(&known, &reply(&lowered), at(1)).count, 1);
-        assert!(table.needs_drain() && table.is_recalled(id) && table.to_return().is_empty());
-        table.finish_drain();
+        assert!(table.needs_drain(&[]) && table.is_recalled(id) && table.to_return().is_empty());
+        table.finish_drain(&[]);
         assert_eq!(table.to_return(), lowered);
         table.record_return(&lowered);
         assert!(!table.is_recalled(id) && table.to_return().is_empty());
+    }
+
+    #[test]
+    fn stalled_edit_keeps_only_its_own_delegation_until_that_is_lost() {
+        let mut table = Delegations::default();
+        let stalled = grant(&mut table, 1, Policy::WriteBack, at(0));
+        let other = grant(&mut table, 2, Policy::WriteBack, at(0));
+        let lowered = [stalled, other].map(|id| to_wire(id, Policy::WriteThrough));
+        let known = table.begin_poll();
+        table.finish_poll(&known, &reply(&lowered), at(1));
+        table.finish_drain(&[stalled]);
+        assert_eq!(table.to_return(), [to_wire(other, Policy::WriteThrough)]);
+        table.finish_poll(&known, &reply(&lowered), at(140));
+        assert!(!table.needs_drain(&[stalled]));
+        table.finish_poll(&known, &reply(&lowered), at(141));
+        assert!(table.needs_drain(&[stalled]));
+
+        let mut table = Delegations::default();
+        let stalled = grant(&mut table, 1, Policy::WriteBack, at(0));
+        table.give_up_all();
+        assert!(!table.needs_drain(&[stalled]));
+        table.lose_all();
+        assert!(table.needs_drain(&[stalled]));
     }
 
     #[test]

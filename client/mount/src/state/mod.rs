@@ -15,6 +15,7 @@ pub(crate) mod queue;
 mod queued_saves;
 pub(crate) mod refusals;
 pub(crate) mod reliance;
+mod stalled;
 pub(crate) mod stream;
 pub(crate) mod tree;
 pub(crate) mod unsent;

@@ -103,6 +103,8 @@ pub(crate) struct Node {
     pub(crate) is_refreshed_ahead: bool,
     /// It may have ended, so read it through `Tree::delegation_of`.
     pub(crate) delegation: Option<DelegationId>,
+    /// An edit of the file has stalled once. See `stalled.rs`.
+    pub(crate) bypasses_queue: bool,
     pub(crate) body: Body,
 }
 
@@ -236,6 +238,7 @@ impl Node {
             is_uncached: false,
             is_refreshed_ahead: false,
             delegation: None,
+            bypasses_queue: false,
             body: if kind == Kind::Directory { Body::Directory(Box::default()) } else { Body::File(Box::default()) },
         }
     }

@@ -3,7 +3,7 @@
 //! Invariant: a node is `Linked` if and only if its parent lists it. A node stays in memory while it has references or
 //! children, so queued changes and unpublished data are never evicted.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::num::NonZeroU64;
 use std::time::Duration;
 
@@ -36,6 +36,8 @@ pub(crate) struct Tree {
     /// The policy of all nodes, if the mount is exclusive.
     pub(super) lease: Option<Policy>,
     pub(crate) delegations: Delegations,
+    /// The files with a stalled edit. See `stalled.rs`.
+    pub(crate) stalled: BTreeSet<NodeId>,
     /// The names that `publish/withdrawal.rs` is removing.
     pub(crate) withdrawals: HashSet<EntryName>,
     root_path: RemotePath,
@@ -72,6 +74,7 @@ impl Tree {
             ttl,
             lease,
             delegations: Delegations::default(),
+            stalled: BTreeSet::new(),
             withdrawals: HashSet::new(),
             root_path,
             is_one_snapshot,

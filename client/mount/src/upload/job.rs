@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
+use tokio::sync::Notify;
 
 use crate::attributes::{Edit, pairs_set_by};
 use crate::data::base::Base;
@@ -31,6 +32,8 @@ pub(crate) struct Job {
     pub(crate) next_generation: u64,
     /// The changes relied on a lock that is lost, so they must become a conflict copy even if they could merge.
     pub(crate) has_lost_lock: bool,
+    /// Notified when the publication begins to wait for the cluster of its base.
+    pub(crate) stalls: Arc<Notify>,
 }
 
 pub(crate) struct Published {
@@ -65,6 +68,7 @@ impl Job {
             stored: StoredVersion::Absent,
             next_generation: 0,
             has_lost_lock: false,
+            stalls: Arc::default(),
         }
     }
 

@@ -27,6 +27,7 @@ impl Uploader {
 
     /// Waits until the base can be read, or until a read would fail permanently.
     pub(super) async fn wait_for_base(&self, job: &Job) {
+        job.stalls.notify_one();
         while let Ok(Some(reader)) = self.kept_base(&job.content, &job.location).await
             && !reader.becomes_reachable().await
         {
