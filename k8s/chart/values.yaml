@@ -37,7 +37,7 @@ nodes:
     limits: {memory: 4Gi}
   nodeSelector: {}
   tolerations: []
-  # The cluster's location. Replication prefers clusters at different sites.
+  # The cluster's site. Copies are spread over sites, and clients prefer their own. `dbfs cluster set` overrides it.
   site: ""
 
 # The clusters by name. Each may override keys of `nodes`, as in `beta: {replicas: 6, site: paris}`.
