@@ -250,6 +250,8 @@ pub const CONTROL_MESSAGE_BYTES_MAX: usize = 32 << 20;
 pub const CHUNKS_PER_VERSION_MAX: u32 = 65_536;
 /// The smallest chunk size that a client may ask for. Each chunk takes rows in its cluster's tables.
 pub const ASKED_CHUNK_BYTES_MIN: u64 = 1 << 20;
+/// The most clusters that one upload may ask to avoid.
+pub const AVOIDED_CLUSTERS_MAX: usize = 64;
 /// The highest replication factor of a bucket. The lowest is 1.
 pub const COPIES_MAX: u32 = 5;
 /// The replication factor of a new bucket.

@@ -36,7 +36,7 @@ pub struct Report {
     pub names: GroupState,
     /// All clusters.
     pub clusters: Vec<ClusterState>,
-    /// What the loss of each named site and each cluster would cost. Empty while the supernodes have no leader.
+    /// The cost of the loss of each named site and each cluster. Empty while the supernodes have no leader.
     pub failure_domains: Vec<FailureDomain>,
     #[serde(skip)]
     pub(crate) quorum_dependency: Option<QuorumDependency>,

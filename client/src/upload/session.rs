@@ -13,6 +13,7 @@ use common::ids::{ClusterId, UploadId};
 use common::path::RemotePath;
 use common::units::CHUNK_BYTES_MAX;
 use futures::future::BoxFuture;
+use proto::AVOIDED_CLUSTERS_MAX;
 use proto::BATCHED_FILE_BYTES_MAX;
 use proto::control::Rpc;
 use proto::error::{ErrorCode, RpcError};
@@ -31,8 +32,6 @@ use crate::ticket::{Ticket, TicketCache};
 
 /// The shortest chunk length that the client accepts from a supernode.
 const CHUNK_BYTES_MIN: u64 = 64 << 10;
-/// The supernodes' limit on the clusters that one upload avoids.
-const AVOIDED_CLUSTERS_MAX: usize = 64;
 /// How often an upload to a synchronous bucket asks again if too few clusters are available. The supernodes need a
 /// moment to record that a cluster has returned.
 const MISSING_CLUSTER_RETRIES: u32 = 4;

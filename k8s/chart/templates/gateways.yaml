@@ -28,6 +28,13 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {{ toJson $labels }}
+        {{- with .Values.supernodes.siteLabel }}
+        - topologyKey: {{ . }}
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{ toJson $labels }}
+        {{- end }}
       initContainers:
         - name: identity
           {{- include "dbfs.identityContainer" . | nindent 10 }}

@@ -288,7 +288,8 @@ pub struct ExpectedFile {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Disposal {
     /// If the version has this id, it is released at once. If another mount may be changing the version, it stays in the
-    /// trash for an hour. From feature level 22 on, this applies only to a `Target.continued_version`.
+    /// trash for an hour. From feature level 22 on, this applies only to a `Target.continued_version`, and to an empty
+    /// version that is marked as incomplete.
     #[prost(uint64, tag = "1")]
     pub discard_version: u64,
     /// A program still has the file open. The version stays in the trash for at least a day, and no write purges it while

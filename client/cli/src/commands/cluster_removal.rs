@@ -94,7 +94,7 @@ fn is_blocked(status: &ReplicationStatus) -> bool {
     !status.scanning && status.files_blocking_drain >= status.files_to_drain.clamp(1, BLOCKING_COUNTED_MAX)
 }
 
-/// What only the clusters store.
+/// The content that only the clusters store.
 #[derive(Default)]
 struct Loss {
     preview: Preview,

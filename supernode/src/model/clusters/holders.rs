@@ -1,5 +1,5 @@
-//! Counts the versions by the set of clusters that store them, which tells what the loss of any clusters would make
-//! unreadable. Every version with chunks counts: current files, parts, the history, snapshots and the trash.
+//! Counts the versions by the set of clusters that store them, and so the versions that the loss of any clusters would
+//! make unreadable. Every version with chunks counts: current files, parts, the history, snapshots and the trash.
 //!
 //! Triggers keep the totals (`schema/holders.sql`). The versions from before the table's level are added by a scan in
 //! bounded steps (P10).

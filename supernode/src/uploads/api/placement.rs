@@ -1,6 +1,7 @@
 //! Collects the facts from which the leader chooses the cluster of a new upload.
 
 use common::ids::{ClusterId, Epoch};
+use proto::AVOIDED_CLUSTERS_MAX;
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
@@ -12,8 +13,6 @@ use crate::core::refusal::Refusal;
 use crate::model::clusters::allowed::AllowedClusters;
 use crate::model::clusters::cluster;
 use crate::model::versions::{extents, multipart, version};
-
-const AVOIDED_CLUSTERS_MAX: usize = 64;
 
 pub(super) struct Placement {
     size_hint: Option<u64>,
