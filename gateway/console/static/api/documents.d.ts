@@ -74,6 +74,7 @@ export interface components {
             name: string;
             object_lock: boolean;
             owner: string;
+            place: string[] | null;
             public: boolean | null;
             quota_bytes: number | null;
             snapshot_count: number;
@@ -103,6 +104,7 @@ export interface components {
             max_file_bytes?: number | null;
             object_lock?: boolean | null;
             owner?: string | null;
+            place?: string[] | null;
             public?: boolean | null;
             snapshots?: string | null;
             tier?: string | null;
@@ -408,6 +410,7 @@ export interface components {
             node: number;
             replication: string;
             silent_millis?: number | null;
+            site: string;
             vote_policy: string;
             voter: boolean;
             zone: string;
@@ -448,6 +451,7 @@ export interface components {
             name: string;
             object_lock?: boolean | null;
             owner?: string | null;
+            place?: string[] | null;
             public?: boolean | null;
             snapshots?: string | null;
             tier?: string | null;
@@ -562,6 +566,7 @@ export interface components {
                 name: string;
                 object_lock: boolean;
                 owner: string;
+                place: string[] | null;
                 public: boolean | null;
                 quota_bytes: number | null;
                 snapshot_count: number;
@@ -813,6 +818,7 @@ export interface components {
             zone: string;
         };
         Replication: {
+            buckets_in_one_site: string[];
             bytes_behind: number;
             bytes_per_second: number;
             bytes_per_second_max?: number | null;
@@ -821,8 +827,11 @@ export interface components {
             files_behind: number;
             files_blocking_drain: number;
             files_lost: number;
+            files_misplaced: number;
+            files_rebalancing: number;
             files_surplus: number;
             files_to_drain: number;
+            move_problems: string[];
             oldest_age_millis?: number | null;
             replicated_buckets: number;
             routes: components["schemas"]["ReplicationRoute"][];
@@ -974,6 +983,7 @@ export interface components {
         Status: (components["schemas"]["Report"] & {
             health: components["schemas"]["Health"];
             may_fail: string;
+            may_fail_in_each_cluster: string;
             may_fail_text: string;
             problems: string[];
         }) & {
