@@ -5,8 +5,9 @@ use client::{Client, Settings};
 use common::path::RemotePath;
 use common::units::ByteCount;
 use dbfs_tests::{Firewall, Installation, Shape, eventually, signal, write_generated};
+use futures::FutureExt;
 use futures::future::join_all;
-use mount::Errno;
+use mount::{Errno, NodeId};
 
 use crate::clients::connect;
 use crate::interfaces::s3::S3;
@@ -153,6 +154,25 @@ fn check_refused_files(mount: &Driver, new_files: [OpenFile; 4]) {
     assert_eq!(mount.stat("refused").unwrap().size, 0);
 }
 
+/// A lookup that begins before the release of a refused file does not find that file.
+fn check_early_lookup(mut mount: Driver) {
+    let file = mount.create("overtaken", REPLACE).unwrap();
+    file.write_at(0, &vec![7; LENGTH]).unwrap();
+    assert_eq!(file.fsync(), Err(Errno::HOSTDOWN));
+    let found = block_on(async {
+        let lookup = loop {
+            let mut lookup = Box::pin(mount.filesystem.lookup(NodeId::ROOT, "overtaken"));
+            if lookup.as_mut().now_or_never().is_none() {
+                break lookup;
+            }
+        };
+        drop(file);
+        lookup.await
+    });
+    assert!(found.unwrap().is_none());
+    assert_eq!(mount.close().unsaved_files, 1);
+}
+
 #[test]
 fn writes_leave_a_silent_cluster_and_synchronous_ones_are_refused() {
     let shape = Shape { supernodes: 1, clusters: 2, nodes: 1 };
@@ -196,6 +216,7 @@ fn writes_leave_a_silent_cluster_and_synchronous_ones_are_refused() {
     assert!(reply.text().contains("requires 2 clusters"), "{}", reply.text());
     check_refused_files(&synchronous, new_files);
     assert_eq!(synchronous.close().unsaved_files, 6);
+    check_early_lookup(Driver::attach(&mounts_client, "/vault".parse().unwrap(), Mode::NoDelegations, |_| {}).unwrap());
     let trash = installation.run(["--json", "trash", "list", "/vault"]).ok().out;
     assert!(!trash.contains("/vault/refused"), "{trash}");
 }

@@ -39,8 +39,15 @@ impl Filesystem {
         let may_be_repetition = self.names.has_contended_names();
         let was_contended = self.names.is_contended(parent, name);
         let entry = EntryName::new(parent, name);
-        self.context.wait_for_withdrawal(&entry).await?;
-        let Some(id) = self.names.find_for_kernel(&entry).await? else { return Ok(None) };
+        let found = loop {
+            self.context.wait_for_withdrawal(&entry).await?;
+            let found = self.names.find_for_kernel(&entry).await?;
+            // No program waits for a release, so the withdrawal can begin during the lookup of a retry.
+            if !self.context.state().tree.withdrawals.contains(&entry) {
+                break found;
+            }
+        };
+        let Some(id) = found else { return Ok(None) };
         let state = &mut *self.context.working_state()?;
         // An outage must not use up the period in which the kernel repeats its call.
         if was_contended && !self.names.is_contended(parent, name) {
