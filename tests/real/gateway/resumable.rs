@@ -56,13 +56,23 @@ fn upload_leaves_a_silent_cluster_if_it_is_empty_and_otherwise_waits_until_that_
     let mut site = Site::new(installation.caller(), gateway_urls(&installation), installation);
     let web = &site.web;
     site.run("bucket set admin --place beta").ok();
-    let [moved, cancelled, resumed, lost] = [(); 4].map(|()| create(web, 6));
+    let [moved, cancelled, stalled, resumed, lost] = [(); 5].map(|()| create(web, 6));
     for upload in [&resumed, &lost] {
         with_offset(web, 0).send("PATCH", upload, "abc").expect(204);
     }
     site.run("bucket set admin --place any").ok();
 
+    let received = || site.installation.metric("gateway-1", "dbfs_gateway_received_bytes_total");
+    let before = received();
+    let mut request = with_offset(web, 0).with("content-length", 6).begin("PATCH", &stalled);
+    request.write_all(b"can").unwrap();
+    until("the request to begin", || received() > before);
+
     signal(beta, "STOP");
+    web.send("DELETE", &stalled, "").expect(204);
+    request.write_all(b"cel").unwrap();
+    Reply::read(request).expect(410);
+    assert_eq!(site.run("stat /admin/file").code, 3);
     web.send("HEAD", &resumed, "").expect(503);
     with_offset(web, 0).send("PATCH", &moved, "uvw").expect(204);
     assert_eq!(offset_of(web, &moved), 3);

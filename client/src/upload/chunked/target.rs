@@ -13,7 +13,7 @@ use proto::error::{ErrorCode, RpcError};
 use super::progress;
 use super::saved::Header;
 use crate::error::Error;
-use crate::upload::session::OpenedUpload;
+use crate::upload::session::{OpenedUpload, UploadOutcome};
 use crate::upload::{FAILOVERS_MAX, failed_upload, new_key};
 
 pub(super) struct Target {
@@ -79,6 +79,10 @@ impl Target {
             }
             failed_upload::abort(router, failed.upload).await?;
             return Err(Error::NotResumable("its cluster was retired".to_owned()));
+        }
+        // Aborting succeeds again after a cancellation, and a further session would undo that cancellation.
+        if is_resumable && matches!(Box::pin(self.header().find(router)).await?, (_, UploadOutcome::Aborted)) {
+            return Err(Error::NotResumable("it was cancelled or has expired".to_owned()));
         }
         failed_upload::abort(router, failed.upload).await?;
         // Another process may have advanced the upload before the abort, and an offset must never decrease.
