@@ -12,6 +12,9 @@ use crate::handles::Machines;
 use crate::model::{GroupState, Replication};
 
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The shareable keys that release 0.4.0 lacks. Its machines cannot apply them, nor start with a stored copy (P12).
+const NEW_KEYS: [&str; 3] =
+    ["gateway.site", "supernode.placement.cluster_dead_after", "supernode.placement.rebalance_percent"];
 
 impl Machines<'_> {
     /// Admin: the settings that all machines of `dbfs server` apply, without secrets, and each machine's progress.
@@ -27,8 +30,11 @@ impl Machines<'_> {
     ///
     /// # Errors
     /// The same as for [`Machines::shared_settings`]; `E_CONFIG` if `key` is local to each machine, or no machine runs
-    /// `dbfs server`.
+    /// `dbfs server`; `E_FEATURE_LEVEL` for a key that release 0.4.0 lacks, until the level has risen.
     pub async fn change_shared_setting(self, key: &str, value: Option<&str>) -> Result<(), Error> {
+        if value.is_some() && NEW_KEYS.contains(&key) {
+            self.0.0.require_new_level(&format!("shared values of {key}")).await?;
+        }
         let request = wire::ChangeSettingRequest { key: key.to_owned(), value: value.map(str::to_owned) };
         self.0.change("change a setting", request).await.map(drop)
     }

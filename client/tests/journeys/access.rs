@@ -102,7 +102,7 @@ async fn refused_call_stops_apply_and_bucket_deletion_before_anything_changes() 
 }
 
 #[tokio::test]
-async fn shares_and_the_order_by_mtime_are_refused_until_the_level_has_risen() {
+async fn shares_new_settings_and_the_order_by_mtime_are_refused_until_the_level_has_risen() {
     let (fake, client) = Fake::start_with_client(2).await;
     let bucket = path("/me");
     let mut by_mtime = BrowseOptions::default();
@@ -110,7 +110,8 @@ async fn shares_and_the_order_by_mtime_are_refused_until_the_level_has_risen() {
     let list = |further| client.files().browse(&bucket, ListOptions::default(), further).all();
     let ada = Grantee::User("ada".to_owned());
     let shared = client.grants().change_of_kind(GrantKind::Share, &bucket, &ada, Rights::READ, Rights::NONE).await;
-    for error in [shared.unwrap_err(), list(by_mtime).await.unwrap_err()] {
+    let set = client.machines().change_shared_setting("supernode.placement.rebalance_percent", Some("90")).await;
+    for error in [shared.unwrap_err(), set.unwrap_err(), list(by_mtime).await.unwrap_err()] {
         assert!(error.code() == "E_FEATURE_LEVEL" && common::error::chain(&error).contains("level 22"), "{error:?}");
     }
     list(BrowseOptions::default()).await.unwrap();
