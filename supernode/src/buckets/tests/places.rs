@@ -102,6 +102,8 @@ fn place_of_a_new_bucket_moves_nothing_and_ends_with_the_bucket() {
     assert_eq!(group.count("bucket_places"), 1);
     ok(group.change("root", Change::DeleteBucket("lab".into())));
     assert_eq!(group.count("bucket_places"), 0);
+    configure(&mut group, "pair", BucketConfig { clusters: Some(2), ..place("lyon") }, true).unwrap();
+    assert!(!scan::is_running(&group.tables).unwrap());
 }
 
 #[test]

@@ -265,10 +265,16 @@ impl Update {
         if let Some(new) = self.place.take() {
             place_setting::insert(at.tables, self.bucket.id, &new)?;
         }
-        self.write(at)
+        // A new bucket has no files, but below the level of sites the start of a scan is replicated state.
+        self.store(at, !spread::is_enforced(at.tables)?)
     }
 
     pub(crate) fn write(self, at: ApplyContext<'_>) -> rusqlite::Result<()> {
+        self.store(at, true)
+    }
+
+    /// With `scans_files`, starts the scans that apply the new settings to existing files.
+    fn store(self, at: ApplyContext<'_>, scans_files: bool) -> rusqlite::Result<()> {
         at.demand_new_rules(&self.bucket)?;
         let tables = at.tables;
         let id = self.bucket.id;
@@ -290,7 +296,7 @@ impl Update {
             bucket::set_copies(tables, id, copies)?;
         }
         if let Some(new) = self.clusters {
-            if policy::of(tables, id)?.clusters != new.clusters {
+            if scans_files && policy::of(tables, id)?.clusters != new.clusters {
                 scan::restart(tables)?;
             }
             policy::set(tables, id, new)?;
@@ -298,12 +304,12 @@ impl Update {
         if let Some(new) = &self.place {
             place_setting::replace(tables, id, new)?;
         }
-        if self.spreads_files && spread::renew(tables, id)? {
+        if self.spreads_files && spread::renew(tables, id)? && scans_files {
             scan::restart(tables)?;
         }
         if let Some(new) = self.tier {
             // The files that return from a tier must then move to the bucket's place.
-            if !place::of(tables, id)?.is_anywhere() {
+            if scans_files && !place::of(tables, id)?.is_anywhere() {
                 scan::restart(tables)?;
             }
             tier_table::set_policy(tables, id, new.map(|policy| Policy { bucket: id, ..policy }))?;
@@ -314,7 +320,8 @@ impl Update {
             intermediate::keep_locked(tables, id)?;
         }
         // The acceptance decides which clusters can be the target of a move.
-        if new.settings.0.accept_lower_tolerance != old.accept_lower_tolerance && spread::is_enforced(tables)? {
+        let changes_acceptance = new.settings.0.accept_lower_tolerance != old.accept_lower_tolerance;
+        if scans_files && changes_acceptance && spread::is_enforced(tables)? {
             scan::restart_backlog(tables)?;
         }
         let notifications = new.rules.0.notifications.clone();
