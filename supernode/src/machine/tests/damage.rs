@@ -19,10 +19,11 @@ use crate::model::buckets::{
     bucket, dropped_store, kv_store, restrictions, settings, tier_ownership, tier_table, usage,
 };
 use crate::model::clusters::cluster::{self, ClusterNumber};
+use crate::model::clusters::departure::Departure;
 use crate::model::clusters::holders::Holdings;
 use crate::model::clusters::overview::Overview;
 use crate::model::clusters::reconcile::StoredFile;
-use crate::model::clusters::{backlog, policy};
+use crate::model::clusters::{backlog, cache_rule, policy, site, spread};
 use crate::model::error::ApplyError;
 use crate::model::names::entry::stat;
 use crate::model::names::{arrival, history, past_imports, subtree_totals};
@@ -190,6 +191,27 @@ fn read_gateway_tables(tables: &Connection) -> rusqlite::Result<()> {
     bucket::all(tables, 100)?.iter().try_for_each(|bucket| restrictions::of(tables, bucket.id).map(drop))
 }
 
+fn fill_site_tables(tables: &Connection) {
+    let rows = "INSERT OR REPLACE INTO assigned_sites VALUES (1, 1);
+                INSERT OR REPLACE INTO bucket_spreads SELECT bucket_id, 1 FROM buckets;
+                INSERT OR REPLACE INTO cache_resets VALUES (1, 1);
+                INSERT OR REPLACE INTO cluster_observations VALUES (1, 1, 0, 1, 1, 1);
+                INSERT INTO departures VALUES (1 << 40, 1, 0, 0, 1, 2)";
+    tables.execute_batch(rows).unwrap();
+}
+
+fn read_site_tables(tables: &Connection) -> rusqlite::Result<()> {
+    for one in cluster::all(tables)? {
+        site::after_report(tables, &one, "lyon")?;
+        cache_rule::last_reset(tables, one.number)?;
+    }
+    for one in bucket::all(tables, 100)? {
+        spread::last_cluster(tables, one.id)?;
+    }
+    row::all::<Departure>(tables, "SELECT * FROM departures", [])?;
+    Holdings::read(tables).map(drop)
+}
+
 fn ids(tables: &Connection, statement: &str) -> Vec<u64> {
     row::all(tables, statement, []).unwrap()
 }
@@ -228,7 +250,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
     backup::all(tables)?;
     recovery::cluster_timeline(tables, ClusterNumber::new(1))?;
     Overview::read(tables)?;
-    Holdings::read(tables)?;
+    read_site_tables(tables)?;
     counter::BACKLOG_SCAN.get(tables)?;
     past_imports::is_scanning(tables)?;
     for task in backlog::page(tables, VersionId::new(0), 100)? {
@@ -318,6 +340,7 @@ fn damaged_rows_fail_their_readers() {
     let edited = "INSERT INTO edited_versions VALUES (1 << 40, 1, 1, x'', 0, 1, 1);
                   INSERT INTO spare_trash VALUES (1 << 40, 1, 1, 0)";
     bench.tables.execute_batch(edited).unwrap();
+    fill_site_tables(&bench.tables);
     read_everything(&bench.tables).unwrap();
     let blobs = columns(&bench.tables, "BLOB");
     assert!(blobs.len() >= 9, "{blobs:?}");

@@ -47,8 +47,9 @@ pub(crate) fn of_name(tables: &Connection, name: &str) -> Result<Option<String>,
 
 /// The site of the `known` cluster once it has `reported` one.
 pub(crate) fn after_report(tables: &Connection, known: &Cluster, reported: &str) -> rusqlite::Result<String> {
-    let query = "SELECT EXISTS (SELECT 1 FROM assigned_sites WHERE cluster = ?1 AND by_command = 1)";
-    let is_fixed = TABLES.exist(tables)? && (reported.is_empty() || row::one(tables, query, [sql(known.number)])?);
+    let query = "SELECT by_command FROM assigned_sites WHERE cluster = ?1";
+    let by_command = TABLES.first(tables, query, [sql(known.number)])?.unwrap_or(false);
+    let is_fixed = by_command || (reported.is_empty() && TABLES.exist(tables)?);
     Ok(if is_fixed { known.site.clone() } else { reported.to_owned() })
 }
 

@@ -32,7 +32,8 @@ pub(crate) fn count_domains(clusters: &[&ClusterCondition]) -> usize {
     BTreeSet::from_iter(clusters.iter().map(|one| one.domain())).len()
 }
 
-fn last_cluster(tables: &Connection, bucket: BucketId) -> rusqlite::Result<ClusterNumber> {
+/// The newest cluster whose domain the files of `bucket` must span.
+pub(crate) fn last_cluster(tables: &Connection, bucket: BucketId) -> rusqlite::Result<ClusterNumber> {
     let found = TABLES.first(tables, "SELECT last_cluster FROM bucket_spreads WHERE bucket_id = ?1", [sql(bucket)])?;
     Ok(found.unwrap_or(ClusterNumber::NONE))
 }
