@@ -167,6 +167,10 @@ impl<'a> Reconciler<'a> {
         self.clusters.iter().find(|one| one.number == number)
     }
 
+    const fn has_several_clusters(&self) -> bool {
+        self.clusters.len() > 1
+    }
+
     pub(crate) fn accepts_copies(&self, cluster: ClusterNumber) -> bool {
         self.clusters.iter().any(|one| one.number == cluster && one.accepts_copies())
     }
@@ -200,7 +204,12 @@ impl<'a> Reconciler<'a> {
         };
         let earlier = backlog::find(self.tables, id)?;
         let place = place::of(self.tables, file.bucket)?;
-        let recorded = departure::of(self.tables, id, file.size_bytes)?;
+        // Only the start of a rebalancing writes a departure before the row in the backlog.
+        let recorded = if earlier.is_some() || self.has_several_clusters() {
+            departure::of(self.tables, id, file.size_bytes)?
+        } else {
+            Departure::none(id, file.size_bytes)
+        };
         let is_outside = !self.outside(&file, &place).is_empty();
         let needs_survey =
             is_outside && !file.held && !recorded.misplaced && policy::moves_to_tier(self.tables, file.bucket)?;
@@ -289,7 +298,8 @@ impl<'a> Reconciler<'a> {
         };
         let is_held = case.file.held;
         let failures = case.failures;
-        let siblings = siblings::find(self.tables, id, is_held)?.filter(|_| failures < FAILURES_BEFORE_ANY_TARGET);
+        let follows_siblings = self.has_several_clusters() && failures < FAILURES_BEFORE_ANY_TARGET;
+        let siblings = if follows_siblings { siblings::find(self.tables, id, is_held)? } else { None };
         let has_sibling = |number| siblings.as_ref().is_some_and(|it| it.clusters.contains(&number));
         let candidates = self.clusters.iter().map(|one| self.candidate(&case, one));
         let mut candidates =
@@ -383,7 +393,8 @@ impl<'a> Reconciler<'a> {
         let id = VersionId::new(order.version);
         let number = |id: &[u8]| self.clusters.iter().find(|one| one.id.bytes() == id).map(|one| one.number);
         let Some((source, target)) = number(&order.source_id).zip(number(&order.target_id)) else { return Ok(()) };
-        let Some(file) = StoredFile::find(self.tables, id)?.filter(|file| !file.held && !file.is_in(target)) else {
+        let may_move = |file: &StoredFile| !file.held && source != target && !file.is_in(target);
+        let Some(file) = StoredFile::find(self.tables, id)?.filter(may_move) else {
             return Ok(());
         };
         if backlog::find(self.tables, id)?.is_some() || !safeguard::allows(self.tables, Target::SurplusCopy)? {

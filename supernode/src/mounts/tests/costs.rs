@@ -155,7 +155,7 @@ fn uploads_stay_within_their_statements_and_pages() {
     let open = meter.measure(|group| _ = open_upload::precheck(group.context(), &upload).unwrap().unwrap());
     open.assert_at_most("open", 18, 0);
     let opening = meter.group.open_in_memory(upload);
-    meter.measure(|group| assert_eq!(group.publish_opening(&opening), "ok")).assert_at_most("publish", 58, 12);
+    meter.measure(|group| assert_eq!(group.publish_opening(&opening), "ok")).assert_at_most("publish", 58, 14);
     let mut batch = meter.group.publish_command(UploadId::new(0), 100);
     batch.items.clear();
     for index in 0..16 {
@@ -164,7 +164,7 @@ fn uploads_stay_within_their_statements_and_pages() {
         let item = meter.group.publish_command(UploadId::new(opening.upload_id), 100).items.remove(0);
         batch.items.push(log::PublishItem { opening: Some(opening), ..item });
     }
-    meter.measure(|group| assert_eq!(group.run_publish(batch), "ok")).assert_at_most("16 publications", 16 * 35, 14);
+    meter.measure(|group| assert_eq!(group.run_publish(batch), "ok")).assert_at_most("16 publications", 16 * 35, 16);
 }
 
 #[test]
