@@ -1,5 +1,5 @@
 //! A fixed log in which every command that takes a right from the holder of a delegation recalls that delegation.
-//! Random logs rarely have such a holder.
+//! Random logs rarely have such a holder. They also rarely revoke a link or add a role, so this log does both.
 
 use proto::machines::v1::{Authority, InviteRequest};
 use proto::names::v1::ServerKind;
@@ -17,6 +17,7 @@ const ADA: u64 = 2;
 const BOB: u64 = 3;
 /// The login of the machine, which belongs to the first administrator.
 const MACHINE_LOGIN: u64 = 3;
+const LINK_ID: u64 = KEY_ID_MIN + 1;
 const PROVIDER_GROUP: &str = "guests";
 /// All rights but `manage`.
 const RIGHTS: u32 = 15;
@@ -65,6 +66,15 @@ fn give_rights(draw: &Draw) -> Vec<Body> {
     };
     let authority = Some(Authority { ca_pem: "ca".to_owned(), keys_pem: "keys".to_owned() });
     let members = log::ChangeMembers { group: GROUP.to_owned(), add: vec!["bob".to_owned()], remove: Vec::new() };
+    let link = log::CreateShare {
+        path: "/root".to_owned(),
+        lifetime_millis: 100_000,
+        secret_digest: vec![1; 32].into(),
+        key_id: LINK_ID,
+        key_secret: vec![7; 32].into(),
+        ..Default::default()
+    };
+    let addition = log::AddRoles { invitation_digest: vec![4; 32].into(), proof: Some(proof()) };
     vec![
         Body::SetRole(log::SetRole { caller: ADMIN, user_id: ADA, admin: true }),
         Body::SsoLogin(sso::login_of("eve", 1, &[PROVIDER_GROUP])),
@@ -73,13 +83,17 @@ fn give_rights(draw: &Draw) -> Vec<Body> {
         access(draw, grant(GROUP, RIGHTS)),
         access(draw, grant(PROVIDER_GROUP, RIGHTS)),
         access(draw, Access::CreateKey(key)),
+        access(draw, Access::CreateShare(link)),
+        access(draw, Access::RevokeShare(LINK_ID)),
         access(draw, Access::DeleteBucket("bob".to_owned())),
         machines(draw, Machines::SetAuthority(log::SetAuthority { authority, ..Default::default() })),
-        machines(draw, invite(1)),
-        machines(draw, invite(2)),
-        machines(draw, invite(3)),
+        machines(draw, invite(1, ServerKind::Node)),
+        machines(draw, invite(2, ServerKind::Node)),
+        machines(draw, invite(3, ServerKind::Node)),
         machines(draw, Machines::Withdraw("03".repeat(4))),
         machines(draw, join(1)),
+        machines(draw, invite(4, ServerKind::Gateway)),
+        machines(draw, Machines::AddRoles(addition)),
         machines(draw, log_in(MACHINE_LOGIN)),
     ]
 }
@@ -128,11 +142,11 @@ fn machines(draw: &Draw, change: Machines) -> Body {
     })
 }
 
-fn invite(number: u8) -> Machines {
+fn invite(number: u8, role: ServerKind) -> Machines {
     Machines::Invite(InviteRequest {
         secret_digest: vec![number; 32].into(),
         expires_in_millis: 100_000,
-        roles: vec![ServerKind::Node.into()],
+        roles: vec![role.into()],
         cluster: "alpha".to_owned(),
         ..Default::default()
     })
