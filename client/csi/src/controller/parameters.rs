@@ -95,7 +95,10 @@ mod tests {
         assert_eq!(config.keep_versions, Some(Some(3).into()));
         assert_eq!(config.audit_reads, Some(true));
         for setting in SETTINGS {
-            assert!(parse_pairs(&[(setting, "?")]).unwrap_err().contains("invalid value '?'"), "{setting}");
+            // Only the supernodes know which names a place may have.
+            let value = if setting == "place" { "," } else { "?" };
+            let error = parse_pairs(&[(setting, value)]).unwrap_err();
+            assert!(error.contains(&format!("invalid value '{value}'")), "{setting}: {error}");
         }
         for pair in [("owner", "admin"), ("quota", "none"), ("copies", "9"), ("trash", "6M")] {
             assert!(parse_pairs(&[pair]).unwrap_err().contains(pair.0));

@@ -67,6 +67,10 @@ fn check_log(seed: u64) -> BTreeSet<Kind> {
             listings.clear();
             continue;
         };
+        // A bucket that is created with a feed has its root directory before any cursor exists.
+        if follower.is_empty() {
+            follower.insert("/ada".to_owned(), (String::new(), 0));
+        }
         for (sequence, change) in &changes {
             replay(&mut follower, change, &current);
             position = *sequence;

@@ -16,6 +16,7 @@ const WITHOUT_KEY: &[&str] = &[
     "ClusterMetadata",
     "Gateways",
     "Nodes",
+    "Pulls",
     "Raft",
     "Registry",
     "Shards",
