@@ -16,8 +16,10 @@ fn clients_use_the_cluster_of_their_machine_until_it_fails() {
     let gateway = installation.processes.iter().find(|process| !process.web.is_empty()).unwrap().name.clone();
     installation.restart("beta-1", &[("DBFS__CHUNKSERVER__HOST", "lyon-1"), ("DBFS__CHUNKSERVER__SITE", "lyon")]);
     let on_machine = |arguments: &[&str]| Ran::of(installation.command().env("DBFS_MACHINE", "lyon-1").args(arguments));
-    installation.wait_until_healthy();
     until("the supernode to know the machine", || on_machine(&["whoami"]).out.contains("in cluster beta, site lyon"));
+    installation.wait_for_status("both clusters to accept files", |status| {
+        status["clusters"].as_array().unwrap().iter().all(|cluster| cluster["accepts_files"] == true)
+    });
     installation.run(["bucket", "create", "both", "--clusters", "2"]).ok();
     let source = installation.scratch().join("source");
     for length in LENGTHS {
