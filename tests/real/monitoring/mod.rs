@@ -29,6 +29,7 @@ const EMPTY: &[(&str, &str)] = &[
     (":deriv", "the history is too short"),
     ("ALERTS", "a panel shows either the firing alerts or 0"),
     ("dbfs_site_", "the cluster has no site"),
+    ("unless cluster:dbfs_cluster_redundant", "with `bool`, the comparison excludes every cluster"),
     ("dbfs_critical_domain_voters", "there is only one cluster"),
     ("dbfs_csi_", "no CSI driver runs"),
     ("dbfs_mount_cache_hit_bytes_total", "the mount has no disk cache"),
