@@ -71,7 +71,9 @@ fn upload_leaves_a_silent_cluster_if_it_is_empty_and_otherwise_waits_until_that_
     signal(beta, "STOP");
     web.send("DELETE", &stalled, "").expect(204);
     request.write_all(b"cel").unwrap();
-    Reply::read(request).expect(410);
+    // The request learns of the cancellation from the supernodes' advice (409), or when it tries to move (410).
+    assert!(matches!(Reply::read(request).status, 409 | 410));
+    web.send("HEAD", &stalled, "").expect(410);
     assert_eq!(site.run("stat /admin/file").code, 3);
     web.send("HEAD", &resumed, "").expect(503);
     with_offset(web, 0).send("PATCH", &moved, "uvw").expect(204);

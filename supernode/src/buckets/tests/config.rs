@@ -195,6 +195,8 @@ fn older_commands_write_the_same_rows_and_audit_records() {
 
     // The revision counts commits.
     old.tables.execute_batch("UPDATE bucket_settings SET revision = 1").unwrap();
+    // Only a change of an existing bucket starts a scan of the files.
+    old.tables.execute_batch("DELETE FROM counters WHERE name = 'version_scan'").unwrap();
     assert_eq!(old.dump(), new.dump());
     let details: Vec<_> =
         new.audit().filter(|it| it.path == "/lab").map(|it| format!("{} {}", it.action, it.detail)).collect();
