@@ -14,7 +14,7 @@ use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::model::clusters::cluster;
 
-/// How long the cluster may take: a few of its heartbeats.
+/// How long the cluster may take: a few of its heartbeats. It asks for a further order without a pause.
 const EXECUTION_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Makes the cluster `name` execute `order`. `what` names the action in the error that non-administrators get. Returns
@@ -39,20 +39,16 @@ pub(super) async fn execute(
     }
     let trace_parent = TraceParent::handled().map(|trace| trace.to_string()).unwrap_or_default();
     let order = ClusterOrder { number: order_number(call, session, &order), order: Some(order), trace_parent };
-    let execution = context.clock.timeout(EXECUTION_TIMEOUT, context.cluster_orders.execute(id, order));
+    let execution = context.clock.timeout(EXECUTION_TIMEOUT, context.cluster_orders.push(id, order)?);
     let ended = tokio::select! {
         ended = execution => ended,
         // The cluster now reports to the next leader of the supernodes. The client retries the order there.
         error = context.leadership_lost() => return Err(error),
     };
-    let Some(ended) = ended else {
+    let Some(Ok(outcome)) = ended else {
         let message = format!("cluster {name} does not answer");
         let silent = RpcError::new(Kind::Retry, ErrorCode::ClusterSilent, message);
         return Err(silent.hint("`dbfs status` shows its state"));
-    };
-    let Some(outcome) = ended else {
-        let message = "the order was superseded by another administrator's order";
-        return Err(RpcError::new(Kind::Conflict, ErrorCode::OrderReplaced, message));
     };
     outcome.refused.map_or(Ok(outcome.plan), |refused| Err(refused.into()))
 }

@@ -105,7 +105,7 @@ pub(crate) async fn handle(call: Call, request: wire::HeartbeatRequest) -> Resul
     };
     let (stores, earlier_stores, dropped_stores) = heartbeat::exchange(context, id, &request.stores_dropped).await?;
     let replicates = replicates && may_copy;
-    let order = context.cluster_orders.next(id, request.last_order.unwrap_or_default());
+    let order = context.cluster_orders.next(id, &request.last_order.unwrap_or_default());
     Ok(wire::HeartbeatReply {
         cluster_marks: context.reports.record_mark(ours, id, request.cluster_mark),
         order,
