@@ -2,7 +2,7 @@
 
 use client::Client;
 use common::units::ByteCount;
-use dbfs_tests::{Installation, Shape, signal};
+use dbfs_tests::{Installation, Shape, signal, until};
 use mount::Options;
 
 use super::delegations::occupy;
@@ -93,6 +93,7 @@ fn queue_passes_an_edit_that_waits_for_its_cluster_and_a_replicated_edit_does_no
         file.fsync().unwrap();
         file.close().unwrap();
         assert!(mount.filesystem.statistics().queued_changes > 0);
+        until("the waiting edit to leave the memory", || mount.filesystem.statistics().memory_bytes == 0);
     }
     replicated.sync().unwrap();
     assert!(read_stored(&client, "/copied/d/edited") == edited);

@@ -17,7 +17,7 @@ use rangemap::RangeMap;
 use super::base::Base;
 use super::changes::Changes;
 use super::extent::{Data, Extent, Source};
-use super::staging::Staging;
+use super::staging::{MemoryBlock, Staging};
 
 /// Blocks do not cross multiples of this size, so that they can be sent as frames without a copy.
 pub(crate) const BLOCK_BYTES: u64 = 1 << 20;
@@ -274,6 +274,27 @@ impl Content {
         if current.is_some_and(|it| it.is_same(extent)) {
             self.insert(extent.range(), data, extent.sequence);
         }
+    }
+
+    /// The blocks in memory, once for each of their extents.
+    pub(crate) fn memory_blocks(&self) -> impl Iterator<Item = Arc<MemoryBlock>> {
+        self.extents().filter_map(|extent| match extent.data {
+            Data::Memory(block) => Some(block),
+            _ => None,
+        })
+    }
+
+    /// Replaces the blocks in memory that have a copy in the staging file.
+    pub(crate) fn use_disk_copies(&mut self) {
+        let mut moved = Vec::new();
+        for (range, source) in self.extents.iter() {
+            if let Data::Memory(block) = &source.data
+                && let Some(copy) = block.disk_copy()
+            {
+                moved.push((range.clone(), Source { data: Data::Disk(copy), ..*source }));
+            }
+        }
+        self.extents.extend(moved);
     }
 
     /// Whether `range` is as it was after the unpublished change `sequence`.

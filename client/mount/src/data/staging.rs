@@ -11,8 +11,8 @@ use std::fs::{DirBuilder, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use common::task;
@@ -82,7 +82,8 @@ impl Staging {
 
     /// An empty block. The caller checks the limit beforehand.
     pub(crate) fn allocate(self: &Arc<Self>, capacity: usize) -> MemoryBlock {
-        let block = MemoryBlock { bytes: Vec::with_capacity(capacity), staging: Arc::clone(self) };
+        let block =
+            MemoryBlock { bytes: Vec::with_capacity(capacity), disk_copy: OnceLock::new(), staging: Arc::clone(self) };
         self.memory_bytes.fetch_add(block.bytes.capacity() as u64 + BLOCK_OVERHEAD_BYTES, Ordering::Relaxed);
         block
     }
@@ -144,6 +145,8 @@ impl Staging {
 
 pub(crate) struct MemoryBlock {
     bytes: Vec<u8>,
+    /// The same bytes in the staging file. The memory is free once every content uses this copy instead.
+    disk_copy: OnceLock<Arc<DiskBlock>>,
     staging: Arc<Staging>,
 }
 
@@ -152,7 +155,21 @@ impl MemoryBlock {
         &self.bytes
     }
 
+    pub(super) fn disk_copy(&self) -> Option<Arc<DiskBlock>> {
+        self.disk_copy.get().cloned()
+    }
+
+    /// Writes the block to the staging file, unless that has been done. Blocks on the disk.
+    pub(crate) fn copy_to_disk(&self) -> io::Result<()> {
+        if self.disk_copy.get().is_none() {
+            let copy = self.staging.spill(&self.bytes)?;
+            self.disk_copy.get_or_init(|| Arc::new(copy));
+        }
+        Ok(())
+    }
+
     pub(crate) fn extend(&mut self, more: &[u8]) {
+        self.disk_copy.take();
         let before = self.bytes.capacity();
         self.bytes.extend_from_slice(more);
         self.staging.memory_bytes.fetch_add((self.bytes.capacity() - before) as u64, Ordering::Relaxed);

@@ -79,8 +79,8 @@ impl Publisher {
             }
             let _change = context.begin_change(&mut context.state(), id);
             let job = publisher.take_job(&mut *context.working_state()?, id)?;
-            let Some(job) = job else { return publisher.send_attributes(id).await };
-            let outcome = uploader.store(&job).await;
+            let Some(mut job) = job else { return publisher.send_attributes(id).await };
+            let outcome = uploader.store(id, &mut job).await;
             context.state().queue.charge_space(job.content.size - job.content.base_bytes(), 0);
             publisher.finish_job(id, &job, outcome)
         })

@@ -35,9 +35,10 @@ impl Publisher {
         drop(self.context.tasks.start(upload));
     }
 
-    async fn store_queued(self: Arc<Self>, file: Queued) -> Result<()> {
+    async fn store_queued(self: Arc<Self>, mut file: Queued) -> Result<()> {
         let _turn = self.context.take_turn(Some(file.id)).await;
-        self.finish_job(file.id, &file.job, self.uploader.store(&file.job).await).ok();
+        let outcome = self.uploader.store(file.id, &mut file.job).await;
+        self.finish_job(file.id, &file.job, outcome).ok();
         if self.context.state().tree.stalled.contains(&file.id) {
             if let Err(error) = Box::pin(self.send_later_changes(file.id)).await {
                 *self.unreported.lock() = Some(error);
@@ -52,8 +53,9 @@ impl Publisher {
     async fn send_later_changes(&self, id: NodeId) -> Result<()> {
         loop {
             let job = self.take_job(&mut *self.context.working_state()?, id)?;
-            let Some(job) = job else { return self.send_attributes(id).await };
-            self.finish_job(id, &job, self.uploader.store(&job).await)?;
+            let Some(mut job) = job else { return self.send_attributes(id).await };
+            let outcome = self.uploader.store(id, &mut job).await;
+            self.finish_job(id, &job, outcome)?;
         }
     }
 }

@@ -19,7 +19,7 @@ use super::write_state::{Failure, WriteState};
 use crate::data::base::Base;
 use crate::data::content::{Content, Progress};
 use crate::data::extent::{Data, Extent};
-use crate::data::staging::Staging;
+use crate::data::staging::{MemoryBlock, Staging};
 use crate::error::{Error, Result};
 
 /// A mount keeps at most one intermediate state of an open file per this period, in the trash or the history.
@@ -416,6 +416,19 @@ impl File {
     pub(crate) fn relocate(&mut self, extent: &Extent, data: Data) {
         self.content.base.with_local_copy(|copy| copy.relocate(extent, data.clone()));
         self.content.relocate(extent, data);
+    }
+
+    /// The blocks in memory of the content and of the submission.
+    pub(crate) fn memory_blocks(&self) -> impl Iterator<Item = Arc<MemoryBlock>> {
+        self.content.memory_blocks().chain(self.ready.iter().flat_map(|ready| ready.content.memory_blocks()))
+    }
+
+    /// See [`Content::use_disk_copies`].
+    pub(crate) fn use_disk_copies(&mut self) {
+        self.content.use_disk_copies();
+        if let Some(ready) = &mut self.ready {
+            ready.content.use_disk_copies();
+        }
     }
 
     /// See [`Content::record_sent`].

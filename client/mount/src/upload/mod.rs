@@ -1,4 +1,4 @@
-//! [`Uploader`] carries one [`job::Job`] to the servers. It never reads the tree.
+//! [`Uploader`] carries one [`job::Job`] to the servers. It uses the tree only to spill a file whose job waits.
 //!
 //! `steps.rs` runs the job: `plan.rs` chooses each request, `patch.rs`, `whole.rs` and `chunks.rs` send it, and
 //! `merge.rs` compares the job with the changes of other clients.

@@ -17,6 +17,7 @@ use crate::data::base::Base;
 use crate::data::content::Progress;
 use crate::error::{Errno, Error, Result};
 use crate::state::file::StoredVersion;
+use crate::state::node::NodeId;
 
 /// The pauses after lost races.
 const RACES: Schedule =
@@ -31,6 +32,9 @@ const POSTPONED: Error = Error::new(Errno::AGAIN, "the changes wait until the fi
 
 struct Publication<'a> {
     uploader: &'a Uploader,
+    id: NodeId,
+    /// The caller's job. Only the location of its staged bytes changes.
+    original: &'a mut Job,
     /// The changes that are not stored yet, on the latest known version.
     job: Job,
     conditions: Conditions,
@@ -118,9 +122,13 @@ impl Publication<'_> {
         } else if self.job.is_interim {
             return Err(POSTPONED);
         } else {
-            self.uploader.wait_for_base(&self.job).await;
+            self.wait_for_base().await;
         }
         Ok(())
+    }
+
+    async fn wait_for_base(&mut self) {
+        Box::pin(self.uploader.wait_for_base(self.id, self.original, &mut self.job)).await;
     }
 
     /// Returns `None` if the step must be planned again.
@@ -173,10 +181,10 @@ impl Publication<'_> {
         outcome.map_err(|error| self.rescue_if_in_doubt(self.job.content.size, error))
     }
 
-    async fn upload_rest(&self) -> Result<Published> {
+    async fn upload_rest(&mut self) -> Result<Published> {
         loop {
             match self.uploader.upload(&self.job).await {
-                Err(error) if error == Error::UNREACHABLE_BASE => self.uploader.wait_for_base(&self.job).await,
+                Err(error) if error == Error::UNREACHABLE_BASE => self.wait_for_base().await,
                 outcome => return outcome,
             }
         }
@@ -238,12 +246,12 @@ impl Publication<'_> {
         error
     }
 
-    /// The outcome for `original`, after `error` has ended its publication.
-    fn to_partial_outcome(&self, original: &Job, error: Error) -> Result<Published> {
+    /// The outcome for the original job, after `error` has ended its publication.
+    fn to_partial_outcome(&self, error: Error) -> Result<Published> {
         let Some(mut end) = self.stored_end else { return Err(error) };
         let content = &self.job.content;
-        if original.content.has_only_appends() {
-            end = original.content.size - (content.size - content.base.size);
+        if self.original.content.has_only_appends() {
+            end = self.original.content.size - (content.size - content.base.size);
         }
         let progress =
             Progress { base: Arc::clone(&content.base), rest: content.is_dirty().then_some(end), is_merged: false };
@@ -252,13 +260,15 @@ impl Publication<'_> {
 }
 
 impl Uploader {
-    /// Publishes the changes of `job`. Fails only if none of them has left the mount.
-    pub(crate) fn store<'a>(&'a self, job: &'a Job) -> BoxFuture<'a, Result<Published>> {
+    /// Publishes the changes of `job` to the file `id`. Fails only if none of them has left the mount.
+    pub(crate) fn store<'a>(&'a self, id: NodeId, job: &'a mut Job) -> BoxFuture<'a, Result<Published>> {
         Box::pin(async move {
             let conditions = self.first_conditions(job);
             let mut publication = Publication {
                 uploader: self,
+                id,
                 job: job.clone(),
+                original: job,
                 conditions,
                 lost_races: 0,
                 is_merged: false,
@@ -266,7 +276,7 @@ impl Uploader {
             };
             let mut published = match publication.run().await {
                 Ok(published) => published,
-                Err(error) => publication.to_partial_outcome(job, error)?,
+                Err(error) => publication.to_partial_outcome(error)?,
             };
             published.progress.is_merged |= publication.is_merged;
             Ok(published)

@@ -54,6 +54,37 @@ fn small_appends_need_one_extent_per_block() {
     assert!(content.view(7..7).extents.is_empty());
 }
 
+#[test]
+fn shared_block_leaves_memory_once_every_content_uses_its_disk_copy() {
+    let directory = tempfile::tempdir().unwrap();
+    let staging = Staging::new(directory.path().join("staging"), 0, u64::MAX);
+    let mut content = Content::default();
+    content.write(2, b"abcde", &staging);
+    let mut submission = content.freeze();
+    content.write(4, b"X", &staging);
+    content.memory_blocks().for_each(|block| block.copy_to_disk().unwrap());
+    content.use_disk_copies();
+    assert!(staging.memory_bytes() > 0);
+    submission.use_disk_copies();
+    assert_eq!(staging.memory_bytes(), 0);
+    assert_eq!(staging.disk_bytes(), 2 * 4096);
+    assert_eq!(read(&submission, &[]), b"\0\0abcde");
+    assert_eq!(read(&content, &[]), b"\0\0abXde");
+}
+
+#[test]
+fn block_that_grows_loses_its_disk_copy() {
+    let directory = tempfile::tempdir().unwrap();
+    let staging = Staging::new(directory.path().join("staging"), 0, u64::MAX);
+    let mut content = Content::default();
+    content.write(0, b"abc", &staging);
+    content.memory_blocks().for_each(|block| block.copy_to_disk().unwrap());
+    content.write(3, b"de", &staging);
+    content.use_disk_copies();
+    assert_eq!(staging.disk_bytes(), 0);
+    assert_eq!(read(&content, &[]), b"abcde");
+}
+
 fn merged(size: u64) -> Progress {
     Progress { base: Base::new(1, Bytes::new(), size, Default::default()).into(), rest: None, is_merged: true }
 }
