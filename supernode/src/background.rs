@@ -11,7 +11,7 @@ use server::background::{Loops, Step};
 
 use crate::access::background::{admin_bootstrap, admin_key, key_ages, signing_keys};
 use crate::context::Context;
-use crate::enrollment::{locations, revoked_keys};
+use crate::enrollment::revoked_keys;
 use crate::model::levels;
 use crate::status::background::{caller_links, census, peer_encryption};
 use crate::uploads::background::{persist_sessions, session_expiry};
@@ -30,7 +30,6 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     loops.start(every(second, "signing_keys"), signing_keys::refresh);
     loops.start(every(second, "revoked_keys"), revoked_keys::refresh);
     loops.start(every(second, "sites"), sites::refresh);
-    loops.start(every(second, "locations"), locations::refresh);
     loops.start(every(second, "search_index"), search::background::update);
     loops.start(every(second, "peer_encryption"), peer_encryption::inspect);
     loops.start(every(second, "caller_links"), caller_links::check);

@@ -1,4 +1,5 @@
-//! Finds the site of each supernode, and tells the Raft group, which spreads its voters over them.
+//! Finds the site of each supernode, and tells the Raft group, which spreads its voters over them. Also keeps
+//! the sites of all machines in memory, so that `Hello` locates a client without a query.
 //!
 //! Invariant: the result depends only on replicated state. A new leader therefore knows the sites of members that are
 //! cut off, and makes the same choice as its predecessor.
@@ -16,19 +17,20 @@ use server::background::Step;
 
 use crate::context::Context;
 use crate::core::location_map::{LocationMap, host_of};
-use crate::enrollment::domains::domains;
+use crate::enrollment::domains::{LocatedMachine, locate_machines};
 use crate::model::clusters::cluster;
 
 pub(crate) async fn refresh(context: Arc<Context>) -> Result<Step, RpcError> {
     let topology = context.read_local(|tables| Ok(Topology::read(tables)?)).await?;
     context.group.set_sites(topology.locate(&context.group.status().members));
+    *context.locations.lock() = topology.into_client_map();
     Ok(Step::Idle)
 }
 
 #[derive(Default)]
 struct Topology {
-    /// The failure domains of the machines of `dbfs server`, by their names.
-    machines: BTreeMap<String, String>,
+    /// The machines of `dbfs server`, by their names.
+    machines: BTreeMap<String, LocatedMachine>,
     /// Without the retired ones.
     clusters: Vec<LocatedCluster>,
     /// The machines of their nodes.
@@ -48,7 +50,7 @@ impl LocatedCluster {
 
 impl Topology {
     fn read(tables: &Connection) -> rusqlite::Result<Self> {
-        let mut topology = Self { machines: domains(tables)?, ..Self::default() };
+        let mut topology = Self { machines: locate_machines(tables)?, ..Self::default() };
         for cluster in cluster::all(tables)?.iter().filter(|cluster| !cluster.retired) {
             topology.add_cluster(&cluster.name, &cluster.site, &cluster.members.0.members);
         }
@@ -58,6 +60,15 @@ impl Topology {
     fn add_cluster(&mut self, name: &str, site: &str, nodes: &[log::Member]) {
         self.nodes.add_cluster(name, site, nodes);
         self.clusters.push(LocatedCluster { name: name.to_owned(), site: site.to_owned() });
+    }
+
+    fn into_client_map(self) -> LocationMap {
+        let mut map = self.nodes;
+        for (name, machine) in &self.machines {
+            let names = Vec::from_iter(machine.hosts.iter().chain([name]).map(String::as_str));
+            map.add_machine(&machine.cluster, &machine.domain, &names);
+        }
+        map
     }
 
     fn locate(&self, members: &[Member]) -> Sites {
@@ -94,8 +105,8 @@ impl Topology {
         if !member.site.is_empty() {
             return Some(self.resolve(&member.site));
         }
-        if let Some(domain) = self.machines.get(&member.host) {
-            return Some(domain);
+        if let Some(machine) = self.machines.get(&member.host) {
+            return Some(&machine.domain);
         }
         // A loopback address identifies no machine.
         self.nodes.site_of(host_of(&member.control)).filter(|_| !address::is_loopback(&member.control))
@@ -117,7 +128,8 @@ mod tests {
 
     fn topology(site_of_alpha: &str) -> Topology {
         let node = |host: &str| log::Member { control: format!("{host}:7100"), ..log::Member::default() };
-        let machines = [("machine".to_owned(), "beta".to_owned())].into();
+        let machine = LocatedMachine { domain: "beta".to_owned(), ..LocatedMachine::default() };
+        let machines = [("machine".to_owned(), machine)].into();
         let mut topology = Topology { machines, ..Topology::default() };
         topology.add_cluster("alpha", site_of_alpha, &["a", "both", "machine", "127.0.0.1"].map(node));
         topology.add_cluster("beta", "", &["b", "both"].map(node));

@@ -13,7 +13,6 @@ mod audit;
 mod core;
 pub(crate) mod domains;
 mod founders;
-pub(crate) mod locations;
 pub(crate) mod revoked_keys;
 mod roles;
 mod settings;

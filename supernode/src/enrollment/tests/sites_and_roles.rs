@@ -9,7 +9,7 @@ use proto::names_log::v1::command::Body as Command;
 
 use super::{run, with_authority};
 use crate::core::place::Place;
-use crate::enrollment::domains::domains;
+use crate::enrollment::domains::locate_machines;
 use crate::enrollment::tables;
 use crate::machine::fixture::{ALPHA, TestGroup, ok};
 use crate::model::clusters::{founding, place, site};
@@ -93,7 +93,7 @@ fn founder_passes_on_only_when_it_is_removed() {
     ok(join(group, 3, "b", ""));
     ok(join(group, 4, "c", ""));
     assert_eq!(founder(group).unwrap(), "c", "it has only replaced its key");
-    assert_eq!(domains(&group.tables).unwrap()["b"], "lyon");
+    assert_eq!(locate_machines(&group.tables).unwrap()["b"].domain, "lyon");
     ok(run(group, 0, Change::Remove("c".to_owned())));
     assert_eq!(founder(group).unwrap(), "b");
     assert_eq!(report(group, "beta", [2; 16], "paris"), "lyon");
@@ -114,7 +114,8 @@ fn withdrawal_releases_a_name_and_the_founder_may_give_the_site() {
     ok(join(group, 2, "a", "lyon"));
     ok(invite(group, 3, &[Supernode], "", ""));
     ok(join(group, 3, "voter", "geneva"));
-    assert_eq!(Vec::from_iter(domains(&group.tables).unwrap().into_values()), ["lyon", "geneva"]);
+    let machines = locate_machines(&group.tables).unwrap();
+    assert_eq!(Vec::from_iter(machines.into_values().map(|machine| machine.domain)), ["lyon", "geneva"]);
     assert!(invite(group, 4, &[Node], "any", "").contains("cannot be a cluster"));
     assert!(invite(group, 4, &[Node], "gamma", "a,b").contains("cannot be a site"));
     assert!(invite(group, 4, &[Node], "gamma", "beta").contains("a cluster in site lyon"));
