@@ -148,6 +148,16 @@ counter!(
     LogIndex,
     "log index"
 );
+
+/// Identifies an entry of a Raft log. Of two logs, the one whose last entry is greater is the later one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogEntryId {
+    /// The term of the leader that has appended the entry.
+    pub term: u64,
+    /// The entry's position.
+    pub index: LogIndex,
+}
+
 counter!(
     /// Identifies an upload session. The id comes from the names group's committed counter. One upload creates at most
     /// one version.

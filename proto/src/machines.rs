@@ -1,5 +1,8 @@
 //! Machine -> supernode: invitations, joining, certificates and settings.
 
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
 use crate::names::v1::ServerKind;
 
 generated!(pub, "machines");
@@ -10,6 +13,10 @@ pub const HIDDEN_VALUE: &str = "(hidden)";
 pub const SETTING_KEY_BYTES_MAX: usize = 100;
 /// The limit on the value of a setting.
 pub const SETTING_VALUE_BYTES_MAX: usize = 4096;
+/// How long an invitation may be valid. The supernodes check it in `apply`, so a change needs a feature level.
+pub const INVITATION_LIFETIMES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(30 * 86_400);
+/// The refusal of any other lifetime, which is replicated too.
+pub const INVALID_LIFETIME: &str = "an invitation must expire after 1s to 30d";
 
 /// The keys and sections that describe one machine: its names, its addresses, its paths and its master keys.
 const LOCAL_KEYS: [(&str, &str); 5] = [

@@ -64,7 +64,7 @@ async fn maintain(node: &Node, replica: &Replica, shard: &Shard) -> Error {
         let placement = replica.placement.lock().clone();
         let preferred = members.iter().find(|(_, member)| member.replica_id == placement.preferred_leader);
         let successor = preferred.filter(|(id, it)| *id != status.node_id && it.voter && it.up_to_date).map(|it| it.0);
-        let last_entry = shard.last_entry();
+        let last_entry = shard.last_entry().unwrap_or_default();
         let unreachable = shard.member_faults(status.node_id).unreachable;
         *replica.report.lock() = KvReplicaReport {
             replica_id: replica.assignment.id,
@@ -77,8 +77,8 @@ async fn maintain(node: &Node, replica: &Replica, shard: &Shard) -> Error {
             unreachable_replicas: unreachable.iter().filter_map(|id| replica_of(status.member(*id)?)).collect(),
             divergences: shard.divergences(),
             timeline: shard.timeline().get(),
-            last_term: last_entry.map_or(0, |(term, _)| term),
-            last_index: last_entry.map_or(0, |(_, index)| index.get()),
+            last_term: last_entry.term,
+            last_index: last_entry.index.get(),
             ..KvReplicaReport::default()
         };
         confirm_divergences(node, shard).await;

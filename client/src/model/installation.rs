@@ -14,9 +14,6 @@ use super::repair_step::RepairStep;
 use crate::error::Error;
 use crate::json;
 
-/// A cluster whose last report is older than this counts as unavailable.
-pub(crate) const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
-
 /// A Raft group.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, ToSchema)]
 #[schema(as = NamesGroup)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use common::ids::NodeId;
+use common::ids::{LogEntryId, LogIndex, NodeId};
 use common::tls::Role;
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -33,17 +33,9 @@ impl Survey {
 }
 
 /// The last entry of a supernode's log. The default stands for release 0.4.0, which does not report it.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct LogEnd {
-    term: u64,
-    index: u64,
-}
-
-impl LogEnd {
-    fn of(reply: &wire::StatusReply) -> Self {
-        let end = reply.names.as_ref().map(|names| Self { term: names.last_log_term, index: names.last_log_index });
-        end.unwrap_or_default()
-    }
+fn last_entry(reply: &wire::StatusReply) -> LogEntryId {
+    let Some(names) = &reply.names else { return LogEntryId::default() };
+    LogEntryId { term: names.last_log_term, index: LogIndex::new(names.last_log_index) }
 }
 
 impl Client {
@@ -67,13 +59,13 @@ impl Client {
                     ));
                 }
             }
-            let mut logs = BTreeMap::from([(NodeId::new(reply.answered_by), LogEnd::of(&reply))]);
+            let mut logs = BTreeMap::from([(NodeId::new(reply.answered_by), last_entry(&reply))]);
             while let Some(answer) = answers.next().await {
                 let Some(other) = answer else { continue };
                 if has_leader(&other) {
                     return Ok(Survey::of_leader(other));
                 }
-                logs.insert(NodeId::new(other.answered_by), LogEnd::of(&other));
+                logs.insert(NodeId::new(other.answered_by), last_entry(&other));
                 reply.broken_links.extend(other.broken_links);
             }
             Ok(Survey {
@@ -89,8 +81,8 @@ fn has_leader(reply: &wire::StatusReply) -> bool {
     reply.names.as_ref().is_some_and(|names| names.leader_node_id.is_some())
 }
 
-fn find_latest(logs: &BTreeMap<NodeId, LogEnd>) -> Vec<NodeId> {
-    let latest = logs.values().max().filter(|_| logs.values().all(|end| *end != LogEnd::default()));
+fn find_latest(logs: &BTreeMap<NodeId, LogEntryId>) -> Vec<NodeId> {
+    let latest = logs.values().max().filter(|_| logs.values().all(|end| *end != LogEntryId::default()));
     logs.iter().filter(|(_, end)| Some(*end) == latest).map(|(node, _)| *node).collect()
 }
 
@@ -101,12 +93,12 @@ mod tests {
     #[test]
     fn latest_log_has_the_highest_term_and_is_unknown_if_a_supernode_reports_none() {
         let mut logs = BTreeMap::from([
-            (NodeId::new(1), LogEnd { term: 1, index: 90 }),
-            (NodeId::new(2), LogEnd { term: 2, index: 80 }),
-            (NodeId::new(3), LogEnd { term: 2, index: 80 }),
+            (NodeId::new(1), LogEntryId { term: 1, index: LogIndex::new(90) }),
+            (NodeId::new(2), LogEntryId { term: 2, index: LogIndex::new(80) }),
+            (NodeId::new(3), LogEntryId { term: 2, index: LogIndex::new(80) }),
         ]);
         assert_eq!(find_latest(&logs), [NodeId::new(2), NodeId::new(3)]);
-        logs.insert(NodeId::new(4), LogEnd::default());
+        logs.insert(NodeId::new(4), LogEntryId::default());
         assert!(find_latest(&logs).is_empty());
     }
 }

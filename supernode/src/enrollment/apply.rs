@@ -11,7 +11,7 @@ use consensus::{FeatureLevel, SpaceUse};
 use prost::bytes::Bytes;
 use proto::error::ErrorCode;
 use proto::machines::v1::{InviteRequest, SetMachineRequest};
-use proto::machines::{invitation_id, uses_sites};
+use proto::machines::{INVALID_LIFETIME, INVITATION_LIFETIMES, invitation_id, uses_sites};
 use proto::names::v1::ServerKind;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_machines::Change;
@@ -35,7 +35,6 @@ use crate::model::{levels, schema};
 /// How the action is described in the error that non-administrators get.
 pub(super) const ACTION: &str = "manage machines and the CA";
 
-const INVITATION_MILLIS_MAX: u64 = 30 * 86_400_000;
 /// Used and expired invitations are kept up to this number, so that a refusal can name its cause.
 const INVITATIONS_MAX: u64 = 1000;
 
@@ -113,8 +112,8 @@ fn set_authority(at: ApplyContext<'_>, change: &log::SetAuthority) -> Result<boo
 
 pub(super) fn check_terms(terms: &InviteRequest) -> Result<(), Refusal> {
     let needs_cluster = !terms.cluster.is_empty() || terms.roles.contains(&ServerKind::Node.into());
-    let problem = if !(1000..=INVITATION_MILLIS_MAX).contains(&terms.expires_in_millis) {
-        "an invitation must expire after 1s to 30d"
+    let problem = if !INVITATION_LIFETIMES.contains(&Duration::from_millis(terms.expires_in_millis)) {
+        INVALID_LIFETIME
     } else if terms.roles.is_empty() || role_names(&terms.roles).len() != terms.roles.len() {
         "an invitation needs one or more distinct roles: supernode, chunkserver, gateway"
     } else if needs_cluster && !is_cluster_name(&terms.cluster) {

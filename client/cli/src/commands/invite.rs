@@ -1,7 +1,6 @@
 //! `dbfs invite`: creates a join token and prints the command for the next machine, or lists or withdraws tokens.
 
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use client::Client;
@@ -10,6 +9,7 @@ use client::names::{Member, Replication, Report};
 use common::site::domain;
 use common::units::Span;
 use proto::error::ErrorCode;
+use proto::machines::{INVALID_LIFETIME, INVITATION_LIFETIMES};
 use serde_json::json;
 
 use crate::commands::preflight::print_planned;
@@ -20,7 +20,6 @@ use crate::output::failure::Failure;
 const SUPERNODE_HOSTS_MAX: usize = 5;
 /// Among several sites, each gets this many, so that it can provide a majority of the voters.
 const SUPERNODE_HOSTS_PER_SITE: usize = 3;
-const LIFETIMES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(30 * 86_400);
 const DEFAULT_PORT_SUFFIX: &str = ":7001";
 
 /// Prints the command with which another machine joins.
@@ -145,8 +144,8 @@ async fn invite(client: &Client, known: &[KnownCluster], terms: InvitationTerms)
 
 /// The action of a dry run. Fails for terms that the supernodes would refuse.
 fn describe_plan(known: &[KnownCluster], terms: &InvitationTerms) -> Result<String, Failure> {
-    if !LIFETIMES.contains(&terms.expires_in) {
-        return Err(Failure::of(ErrorCode::Invalid, "an invitation must expire after 1s to 30d"));
+    if !INVITATION_LIFETIMES.contains(&terms.expires_in) {
+        return Err(Failure::of(ErrorCode::Invalid, INVALID_LIFETIME));
     }
     let name = &terms.cluster;
     let site = known.iter().find(|it| it.name == *name).map_or(&terms.site, |found| &found.site);

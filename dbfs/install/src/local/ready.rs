@@ -27,8 +27,6 @@ const EARLY_EXIT_WINDOW: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(150);
 /// The timeout of one request: a process that is still starting does not answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// A cluster report older than this may be left over from the previous run.
-const REPORT_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// The first administrator of a local installation.
 pub(crate) const ADMIN: &str = "admin";
@@ -160,7 +158,7 @@ fn clusters_with_leader(plan: &Plan, status: &Report) -> Vec<String> {
 /// The state of `cluster`, unless its report may be from the previous run.
 fn recent_state<'a>(cluster: &Cluster, status: &'a Report) -> Option<&'a ClusterState> {
     let state = status.clusters.iter().find(|state| state.name == cluster.name);
-    state.filter(|state| state.report_age.is_some_and(|age| age <= REPORT_AGE_MAX))
+    state.filter(|state| state.has_fresh_report())
 }
 
 fn with_missing(mut rows: Vec<Row>, missing: &[ExitedProcess]) -> Vec<Row> {

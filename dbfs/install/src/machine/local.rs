@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use cli::connection::Target;
 use cli::context::Context;
@@ -10,6 +9,7 @@ use cli::options::server_profiles;
 use cli::output::failure::Failure;
 use client::Client;
 use client::machines::ServerRole;
+use client::names::ClusterState;
 use proto::error::ErrorCode;
 use proto::machines::v1::MachineMetrics;
 use role::config::Config;
@@ -21,9 +21,6 @@ use super::hold::{self, Hold};
 use super::record::{Process, Record};
 use super::settings::{Kept, Settings};
 use crate::local::provision::write_if_changed;
-
-/// A cluster whose last report is older than this does not follow the supernodes that answer.
-const REPORT_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// One machine in the format of Prometheus's service discovery.
 #[derive(Serialize, Deserialize)]
@@ -123,7 +120,7 @@ impl LocalMachine {
         client.connection().on_wait(|reason| tracing::debug!(reason, "waiting for the supernodes"));
         let report = client.monitoring().status().await.ok()?;
         let own = report.clusters.iter().find(|cluster| cluster.name == record.cluster);
-        let is_reporting = own.is_none_or(|own| own.report_age.is_some_and(|age| age <= REPORT_AGE_MAX));
+        let is_reporting = own.is_none_or(ClusterState::has_fresh_report);
         (report.names.leader.is_some() && is_reporting).then_some(client)
     }
 

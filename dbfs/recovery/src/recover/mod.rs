@@ -16,6 +16,7 @@ use cli::context::Context;
 use cli::output::console::Console;
 use cli::output::failure::Failure;
 use cli::process::own_program;
+use common::ids::LogEntryId;
 use consensus::rebuild::{Rebuild, StoppedMember};
 use install::machine::local::LocalMachine;
 use proto::error::ErrorCode;
@@ -78,9 +79,9 @@ struct Outcome {
 
 impl Outcome {
     fn of(group: &str, rebuild: &Rebuild, dry_run: bool) -> Self {
-        let (term, entry) = rebuild.last_entry();
+        let LogEntryId { term, index } = rebuild.last_entry();
         let node = rebuild.name().to_owned();
-        Self { group: group.to_owned(), node, term, entry: entry.get(), fenced: rebuild.fenced(), dry_run }
+        Self { group: group.to_owned(), node, term, entry: index.get(), fenced: rebuild.fenced(), dry_run }
     }
 
     fn describe_plan(&self) -> String {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use cli::commands::next_step;
 use cli::context::Context;
 use cli::output::failure::Failure;
-use common::ids::LogIndex;
+use common::ids::LogEntryId;
 use consensus::rebuild::{RunningMember, Survey};
 use install::machine::local::LocalMachine;
 use proto::error::ErrorCode;
@@ -136,16 +136,16 @@ impl LostGroup<'_> {
     fn plan(&self) -> Result<Outcome, Failure> {
         let survivor = self.survey.running.iter().find(|member| self.is_local(member)).ok_or_else(no_such_member)?;
         self.check_is_latest(survivor.last_entry)?;
-        let (term, entry) = survivor.last_entry;
+        let LogEntryId { term, index } = survivor.last_entry;
         let mut fenced = Vec::from_iter(self.survey.running.iter().map(|member| member.name.clone()));
         fenced.retain(|name| *name != survivor.name);
         fenced.extend(self.survey.silent.iter().cloned());
         let node = survivor.name.clone();
-        Ok(Outcome { group: self.name.to_owned(), node, term, entry: entry.get(), fenced, dry_run: true })
+        Ok(Outcome { group: self.name.to_owned(), node, term, entry: index.get(), fenced, dry_run: true })
     }
 
     /// Fails if a survivor on another machine has a later log than `own`.
-    fn check_is_latest(&self, own: (u64, LogIndex)) -> Result<(), Failure> {
+    fn check_is_latest(&self, own: LogEntryId) -> Result<(), Failure> {
         let later = self.survey.running.iter().find(|member| member.last_entry > own && !self.is_local(member));
         let Some(RunningMember { name, host, .. }) = later else { return Ok(()) };
         let group = self.name;

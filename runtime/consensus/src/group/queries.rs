@@ -2,7 +2,7 @@
 //!
 //! Invariant: no query sees tables below [`Machine::FLOOR`]. It fails with [`Error::BelowFloor`] instead.
 
-use common::ids::{Epoch, LogIndex};
+use common::ids::{Epoch, LogEntryId, LogIndex};
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
 
@@ -101,12 +101,12 @@ impl<M: Machine> Group<M> {
         Epoch::new(leadership.map_or(0, |leadership| leadership.epoch))
     }
 
-    /// The term and the index of the last entry that this member has, whether or not it is committed.
-    pub fn last_entry(&self) -> Option<(u64, LogIndex)> {
+    /// The last entry that this member has, whether or not it is committed.
+    pub fn last_entry(&self) -> Option<LogEntryId> {
         // After a snapshot was installed, the log may still end before the snapshot's position.
         let last = self.inner.log.last().max(self.inner.state.shared.position.borrow().log_id)?;
         let last = log_id_to_schema(&last);
-        Some((last.term, LogIndex::new(last.index)))
+        Some(LogEntryId { term: last.term, index: LogIndex::new(last.index) })
     }
 
     fn query<T: Send + 'static>(

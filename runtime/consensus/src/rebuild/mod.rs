@@ -11,7 +11,7 @@ mod survey;
 use std::io;
 
 use common::encryption::MasterKeys;
-use common::ids::{ClusterId, LogIndex, NodeId};
+use common::ids::{ClusterId, LogEntryId, LogIndex, NodeId};
 use prost::bytes::Bytes;
 use proto::error::ErrorCode;
 
@@ -216,10 +216,9 @@ impl Rebuild {
         self.member.name()
     }
 
-    /// The term and the index of the last entry that is kept. Rebuilding from the survivor with the highest pair loses
-    /// the least data.
-    pub const fn last_entry(&self) -> (u64, LogIndex) {
-        (self.staged.last.term, LogIndex::new(self.staged.last.index))
+    /// The last entry that is kept. Rebuilding from the survivor with the greatest one loses the least data.
+    pub const fn last_entry(&self) -> LogEntryId {
+        LogEntryId { term: self.staged.last.term, index: LogIndex::new(self.staged.last.index) }
     }
 
     /// The names of the other members, which are fenced until they rejoin.

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use common::ids::LogIndex;
+use common::ids::{LogEntryId, LogIndex};
 use proto::raft::v1::DescribeReply;
 
 use crate::error::Error;
@@ -34,7 +34,7 @@ pub struct RunningMember {
     /// The name of its machine.
     pub host: String,
     /// As [`Rebuild::last_entry`](super::Rebuild::last_entry).
-    pub last_entry: (u64, LogIndex),
+    pub last_entry: LogEntryId,
 }
 
 impl Survey {
@@ -78,9 +78,9 @@ impl Survey {
 }
 
 /// After a snapshot was installed, the log may end before the applied entry.
-fn last_entry(reply: &DescribeReply) -> (u64, LogIndex) {
+fn last_entry(reply: &DescribeReply) -> LogEntryId {
     let last = reply.last_log.unwrap_or_default();
-    (last.term, LogIndex::new(last.index.max(reply.applied)))
+    LogEntryId { term: last.term, index: LogIndex::new(last.index.max(reply.applied)) }
 }
 
 #[cfg(test)]

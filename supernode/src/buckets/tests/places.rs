@@ -118,7 +118,7 @@ fn only_clusters_that_leave_a_place_reset_their_caches() {
     assert_eq!(resets(&group), [1, 0, 2]);
     let rule = group.resolve("ada", "/ada/file", None).unwrap().cache_rule;
     assert_eq!(rule.revision, 2);
-    assert_eq!(rule.allowed.ids, [cluster_named(&group, "beta").id]);
+    assert_eq!(Vec::from_iter(rule.allowed.ids.values().copied()), [cluster_named(&group, "beta").id]);
     group.set_bucket(place(""));
     assert_eq!(resets(&group), [1, 0, 2]);
 }

@@ -165,7 +165,7 @@ fn to_wire(
 fn limit_caching(mut read: ticket::v1::Read, rule: &CacheRule) -> ticket::v1::Read {
     read.place_revision = rule.revision;
     if !rule.allowed.place.is_anywhere() {
-        let ids = rule.allowed.ids.iter().take(CACHING_CLUSTERS_MAX);
+        let ids = rule.allowed.ids.values().take(CACHING_CLUSTERS_MAX);
         let cluster_ids = ids.map(|id| id.bytes().to_vec().into()).collect();
         read.place = Some(ticket::v1::Place { digest: std::mem::take(&mut read.digest), cluster_ids });
     }

@@ -1,5 +1,7 @@
 //! The clusters that the place of a bucket allows.
 
+use std::collections::BTreeMap;
+
 use common::ids::{BucketId, ClusterId};
 use common::path::RemotePath;
 use rusqlite::Connection;
@@ -13,9 +15,8 @@ use crate::model::clusters::{condition, place};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AllowedClusters {
     pub(crate) place: Place,
-    /// The clusters of the place that are not retired. This list and `numbers` are empty without a place.
-    pub(crate) ids: Vec<ClusterId>,
-    pub(crate) numbers: Vec<ClusterNumber>,
+    /// The clusters of the place that are not retired. Empty without a place.
+    pub(crate) ids: BTreeMap<ClusterNumber, ClusterId>,
 }
 
 impl AllowedClusters {
@@ -26,11 +27,7 @@ impl AllowedClusters {
         }
         let mut clusters = condition::all(tables)?;
         clusters.retain(|cluster| cluster.is_in(&place));
-        Ok(Self {
-            place,
-            ids: clusters.iter().map(|cluster| cluster.id).collect(),
-            numbers: clusters.iter().map(|cluster| cluster.number).collect(),
-        })
+        Ok(Self { place, ids: clusters.iter().map(|cluster| (cluster.number, cluster.id)).collect() })
     }
 
     /// For the bucket of `path`. Allows every cluster if there is no such bucket.
@@ -39,10 +36,10 @@ impl AllowedClusters {
     }
 
     pub(crate) fn contains(&self, id: ClusterId) -> bool {
-        self.place.is_anywhere() || self.ids.contains(&id)
+        self.place.is_anywhere() || self.ids.values().any(|allowed| *allowed == id)
     }
 
     pub(crate) fn contains_number(&self, number: ClusterNumber) -> bool {
-        self.place.is_anywhere() || self.numbers.contains(&number)
+        self.place.is_anywhere() || self.ids.contains_key(&number)
     }
 }

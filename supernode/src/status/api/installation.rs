@@ -330,11 +330,11 @@ pub(crate) fn group_status(context: &Context) -> wire::GroupStatus {
     };
     // A leader without a quorum cannot commit anything, so it is not reported as leader.
     let leader = status.leader.as_ref().filter(|_| context.group.sees_quorum());
-    let last_entry = context.group.last_entry();
+    let last_entry = context.group.last_entry().unwrap_or_default();
     wire::GroupStatus {
         term: status.term,
-        last_log_term: last_entry.map_or(0, |(term, _)| term),
-        last_log_index: last_entry.map_or(0, |(_, index)| index.get()),
+        last_log_term: last_entry.term,
+        last_log_index: last_entry.index.get(),
         leader_node_id: leader.map(|leader| leader.node_id.get()),
         members: status.members.iter().map(member).collect(),
         voters_wanted: context.group.voters_wanted() as u32,

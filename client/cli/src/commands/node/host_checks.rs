@@ -3,7 +3,6 @@
 //! The servers judge one order at a time, and would count on the other servers of the same machine.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use client::health::members;
 use client::names::{ClusterState, NodeInfo, NodeOrder, NodeState, Replication, Report, VotePolicy};
@@ -14,9 +13,6 @@ use proto::error::ErrorCode;
 
 use crate::output::failure::Failure;
 use crate::output::human;
-
-/// A decision needs a report that is at most this old.
-const REPORT_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// Returns the installation's spelling of the machine `name`.
 pub(super) fn resolve_name(report: &Report, name: &str) -> Result<String, Failure> {
@@ -48,7 +44,7 @@ pub(super) fn find_uncertainty(report: &Report, host: &str, order: NodeOrder) ->
     };
     report.clusters.iter().find_map(|cluster| {
         let is_affected = nodes_on(cluster, host).next().is_some();
-        if cluster.report_age.is_none_or(|age| is_affected && age > REPORT_AGE_MAX) {
+        if cluster.report_age.is_none() || (is_affected && !cluster.has_fresh_report()) {
             let name = &cluster.name;
             Some(format!(
                 "cluster {name} does not report; if it is lost, `dbfs cluster retire {name}` retires it with its \

@@ -214,7 +214,8 @@ fn leader_of_sites(refusing: &[u8]) -> ClusterReports {
 }
 
 fn only_lyon() -> AllowedClusters {
-    AllowedClusters { place: Place::new(vec!["lyon".into()]), ids: vec![id(1), id(2)], ..AllowedClusters::default() }
+    let ids = [(ClusterNumber::new(1), id(1)), (ClusterNumber::new(2), id(2))].into();
+    AllowedClusters { place: Place::new(vec!["lyon".into()]), ids }
 }
 
 #[derive(Debug, Default)]
