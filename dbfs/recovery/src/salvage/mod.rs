@@ -236,6 +236,12 @@ fn copy_unnamed(
     copier: Copier<'_>,
 ) -> Result<(), Failure> {
     let to: RemotePath = format!("/{}{}", target.user, entry.path).parse()?;
+    if let Some(bucket) = target.wait(target.client.buckets().find(&target.user))?
+        && bucket.owner != target.user
+    {
+        let reason = format!("{to} is in a bucket of {}; salvage to a local directory", bucket.owner);
+        return Err(Failure::of(ErrorCode::BucketState, reason));
+    }
     if granted.may_cover(&to) && !target.has_intact(&to)? {
         let reason = format!("a grant of the source may cover {to}; salvage to a local directory");
         return Err(Failure::of(ErrorCode::BucketState, reason));
