@@ -68,6 +68,7 @@ pub mod names;
 mod objects;
 pub mod overlay;
 pub mod profile;
+pub mod removal;
 pub mod snapshots;
 mod status;
 pub mod tier;

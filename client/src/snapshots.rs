@@ -39,7 +39,7 @@ pub struct Snapshot {
     #[serde(rename = "created_millis")]
     #[schema(value_type = u64)]
     pub created: WallTime,
-    /// The user who took it; null if the schedule did.
+    /// The user who took it, or that user's heir; null if the schedule did.
     #[schema(required)]
     pub user: Option<String>,
     /// `hourly`, `daily`, `weekly` or `monthly`; null if a user took it.

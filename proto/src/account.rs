@@ -12,6 +12,8 @@ pub const PASSWORD_CHARS_MIN: usize = 8;
 pub const PASSWORD_BYTES_MAX: usize = 1024;
 /// The largest quota, which is the largest number that the supernodes' tables hold.
 pub const QUOTA_BYTES_MAX: u64 = i64::MAX.cast_unsigned();
+/// The owner that is shown for the files of a removed user without an heir. It is not a valid user name.
+pub const REMOVED_NAME: &str = "(removed)";
 /// Precedes the OAuth state of a single sign-on that a command has begun. The gateway then shows a login code.
 pub const COMMAND_STATE_PREFIX: &str = "cli.";
 

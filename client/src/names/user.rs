@@ -126,7 +126,8 @@ impl Users<'_> {
         self.0.read("whoami", request).await?.try_into()
     }
 
-    /// Admin: creates a user and the bucket of the same name.
+    /// Admin: creates a user and the bucket of the same name. If a removed user had the name, and a bucket still has
+    /// it, the new bucket's name ends with a number.
     ///
     /// # Errors
     /// `Denied`, `Conflict` if the name is taken, `Invalid` for a bad name or password.
@@ -155,7 +156,8 @@ impl Users<'_> {
         self.0.change("import user", request).await?.try_into()
     }
 
-    /// Admin: removes another user with their grants, group memberships and access keys.
+    /// Admin: removes another user with their grants, group memberships and access keys. [`Users::plan_removal`] lists
+    /// them, and can name an heir for the buckets and files.
     ///
     /// # Errors
     /// `Denied`, `NotFound`, `Conflict` while the user owns a bucket, `Invalid` if `user` is the caller.

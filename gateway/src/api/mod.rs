@@ -59,6 +59,7 @@ pub(crate) fn routes() -> OpenApiRouter<Gateway> {
         .routes(routes!(buckets::change_bucket, buckets::delete_bucket))
         .routes(routes!(users::list_users, users::create_user))
         .routes(routes!(users::change_user, users::delete_user))
+        .routes(routes!(users::plan_removal, users::hand_over_user))
         .routes(routes!(users::revoke_logins))
         .routes(routes!(groups::list_groups, groups::create_group))
         .routes(routes!(groups::change_members, groups::delete_group))

@@ -2,16 +2,17 @@
 
 use axum::http::{HeaderMap, StatusCode, header};
 use client::names::{self, Role};
+use client::removal::UserRemoval;
 use common::units::ByteCount;
 use proto::account::check_password;
 use proto::error::ErrorCode;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use super::input::{nullable, parse_user};
 use super::page::Page;
 use crate::auth::Caller;
-use crate::extract::{Json, Path};
+use crate::extract::{Json, Path, Query};
 use crate::problem::Problem;
 
 #[derive(Serialize, ToSchema)]
@@ -129,6 +130,51 @@ pub(super) async fn change_user(
 pub(super) async fn delete_user(caller: Caller, Path(name): Path<String>) -> Result<StatusCode, Problem> {
     caller.users().remove(&name).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RemovalQuery {
+    /// The user who would get the buckets, the stores and the files in other buckets.
+    give_to: Option<String>,
+}
+
+/// Lists what would end with a user, and what an heir would get (admin). Changes nothing.
+///
+/// An obstacle that the caller can clear, such as the heir's quota, is in the field `refusal`.
+#[utoipa::path(get, path = "/api/v1/users/{name}/removal", tag = "users",
+    params(("name" = String, Path, example = "bob"), RemovalQuery),
+    responses((status = OK, description = "The effects of the removal", body = UserRemoval)))]
+pub(super) async fn plan_removal(
+    caller: Caller,
+    Path(name): Path<String>,
+    Query(query): Query<RemovalQuery>,
+) -> Result<Json<UserRemoval>, Problem> {
+    Ok(Json(caller.users().plan_removal(&name, parse_user(query.give_to.as_deref())?).await?))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct HandOver {
+    /// The user who gets the buckets, the stores and the files in other buckets.
+    #[schema(example = "alice")]
+    give_to: String,
+}
+
+/// Removes a user, and gives their buckets and files to another user in the same step (admin).
+///
+/// The heir gets no access key, link or grant. `name` may also be a removed user, or `(removed)` for all removed users
+/// whose files have no owner.
+#[utoipa::path(post, path = "/api/v1/users/{name}/removal", tag = "users", request_body = HandOver,
+    params(("name" = String, Path, example = "bob")),
+    responses((status = OK, description = "The effects of the removal", body = UserRemoval)))]
+pub(super) async fn hand_over_user(
+    caller: Caller,
+    Path(name): Path<String>,
+    Json(request): Json<HandOver>,
+) -> Result<Json<UserRemoval>, Problem> {
+    let plan = caller.users().plan_removal(&name, parse_user(Some(&request.give_to))?).await?;
+    Ok(Json(caller.users().remove_as_planned(plan).await?))
 }
 
 /// Revokes all logins of the caller, or of any user (admin).

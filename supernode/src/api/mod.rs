@@ -252,6 +252,9 @@ calls! { Access in access {
         audit "bucket.delete", public_read No, secrets [];
     remove_user(RemoveUserRequest) = access::api::groups::remove_user in changes,
         audit "user.remove", public_read No, secrets [];
+    hand_over_user(HandOverUserRequest) = access::api::hand_over::handle in changes,
+        audit "user.remove", public_read No, secrets [], retry replayed unless dry_run,
+        needs HEIRS for "handovers of a user's files";
     create_group(CreateGroupRequest) = access::api::groups::create in changes,
         audit "group.create", public_read No, secrets [];
     delete_group(DeleteGroupRequest) = access::api::groups::delete in changes,

@@ -115,7 +115,7 @@ fn clear_proposed_values(change: &mut Change) {
             (store.store_id, store.cluster_id) = (0, Bytes::new())
         }
         Change::CreateBucket(_) | Change::UpdateBucket(_) | Change::DeleteBucket(_) => {}
-        Change::RemoveUser(_) | Change::RelinkUser(_) | Change::Grant(_) => {}
+        Change::RemoveUser(_) | Change::HandOverUser(_) | Change::RelinkUser(_) | Change::Grant(_) => {}
         Change::CreateGroup(_) | Change::DeleteGroup(_) | Change::Members(_) => {}
         Change::RevokeKey(_) | Change::RevokeShare(_) | Change::CountDownload(_) => {}
         Change::UpdateStore(_) | Change::DropStore(_) | Change::RestoreStore(_) => {}

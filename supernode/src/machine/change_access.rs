@@ -4,7 +4,7 @@
 
 use consensus::SpaceUse::{self, Adds, Frees};
 use prost::bytes::Bytes;
-use proto::access::v1::GrantKind;
+use proto::access::v1::{Changed, GrantKind};
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_access::Change;
@@ -12,6 +12,7 @@ use proto::names_log::v1::reply::Body as Reply;
 use proto::rights::Rights;
 
 use crate::access::api;
+use crate::access::apply::hand_over::{self, HandOver};
 use crate::access::apply::{access_keys, grants, groups, public, remove_user, shares};
 use crate::buckets::apply::compat::{bucket_change, bucket_reply};
 use crate::buckets::audit::details;
@@ -36,8 +37,9 @@ impl LogCommand for log::ChangeAccess {
         let Self { caller, wall_millis, ref change } = *self;
         let (space, number, rights_loss) = change.as_ref().map_or((Adds, None, None), declare_change);
         let has_kind = matches!(change, Some(Change::Grant(grant)) if grant.kind != 0);
+        let has_heir = matches!(change, Some(Change::HandOverUser(_)));
         Declaration {
-            level: levels::needed_if(has_kind, levels::ENTRY_GRANTS),
+            level: levels::needed_if(has_kind, levels::ENTRY_GRANTS).max(levels::needed_if(has_heir, levels::HEIRS)),
             space,
             largest_number: largest(caller, [wall_millis, number.unwrap_or(0)]),
             audit: Audit::of(caller, move |at| {
@@ -59,6 +61,7 @@ impl LogCommand for log::ChangeAccess {
             Change::UpdateBucket(bucket) => bucket_commands::update(at, caller, bucket)?,
             Change::DeleteBucket(name) => buckets::apply::delete::apply(at, caller, name)?,
             Change::RemoveUser(name) => remove_user::apply(at, caller, name)?,
+            Change::HandOverUser(user) => reply.changed = HandOver::validate(at, caller, user)?.write(at)?,
             Change::RelinkUser(user) => reply.changed = sso::relink::apply(at, caller, user)?,
             Change::CreateGroup(name) => groups::create(at, caller, name)?,
             Change::DeleteGroup(name) => groups::delete(at, caller, name)?,
@@ -97,6 +100,7 @@ fn declare_change(change: &Change) -> (SpaceUse, Option<u64>, Option<RightsLoss<
         Change::UpdateBucket(it) => (Frees, it.max_file_size.and_then(|limit| limit.bytes).max(it.quota_bytes), None),
         Change::DeleteBucket(_) | Change::DropStore(_) => (Frees, None, None),
         Change::RemoveUser(name) => (Frees, None, Some(RightsLoss::UserNamed(name))),
+        Change::HandOverUser(it) => (Frees, None, Some(RightsLoss::UserNamed(&it.name))),
         Change::RelinkUser(_) | Change::DeleteGroup(_) => (Frees, None, anywhere),
         Change::CreateGroup(_) => (Adds, None, None),
         Change::Members(it) => (adds_if(!it.add.is_empty()), None, anywhere.filter(|_| !it.remove.is_empty())),
@@ -142,6 +146,7 @@ fn rpc_reply(
             let store = encode(&stores::api::list::describe_by_name(at.tables, name)?);
             Ok(Some([proposed.unwrap_or_default(), store].concat().into()))
         }
+        Change::HandOverUser(_) => Ok(Some(encode(&Changed { changed: changed.changed }))),
         Change::DeleteBucket(_) | Change::RemoveUser(_) | Change::RelinkUser(_) => Ok(proposed),
         Change::CreateGroup(_) | Change::DeleteGroup(_) | Change::Members(_) => Ok(proposed),
         Change::Grant(_) | Change::RevokeKey(_) | Change::RevokeShare(_) => Ok(proposed),
@@ -173,6 +178,7 @@ fn describe(at: ApplyContext<'_>, change: &Change) -> rusqlite::Result<Event> {
         Change::PurgeStore(it) => bucket_event("kv.purge", &it.name, ""),
         Change::KeepSurvivors(it) => bucket_event("kv.recover", &it.name, "survivors kept"),
         Change::RemoveUser(name) => Topic::Administration.event("user.remove", "", &format!("user:{name}"), ""),
+        Change::HandOverUser(it) => hand_over::describe(at.tables, it)?,
         Change::RelinkUser(it) => {
             let identity = Identity { issuer: &it.issuer, claim: &it.claim, subject: &it.subject };
             let detail = join_words([Some(identity.describe()), pair("replace", &it.replace)]);

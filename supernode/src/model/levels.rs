@@ -53,6 +53,8 @@ pub(crate) const FREE_NAMES: FeatureLevel = PURGE_RULES;
 pub(crate) const ANNOUNCED_LOSSES: FeatureLevel = PURGE_RULES;
 /// The access keys for a bucket never open a later bucket of that name (P9).
 pub(crate) const BUCKET_KEYS: FeatureLevel = PURGE_RULES;
+/// The names of removed users are kept, and their files can belong to an heir.
+pub(crate) const HEIRS: FeatureLevel = LEVEL_22;
 /// Administrators assign sites to clusters and places to buckets, and copies are spread over sites.
 pub(crate) const SITES: FeatureLevel = PURGE_RULES;
 

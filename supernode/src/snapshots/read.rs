@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use common::error::Kind;
 use common::ids::BucketId;
 use common::time::ClusterTime;
+use proto::account::REMOVED_NAME;
 use proto::buckets::v1 as wire;
 use proto::error::ErrorCode;
 use proto::names::v1::SnapshotStatus;
@@ -19,8 +20,8 @@ use super::{restore, schedule};
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::access::by_key::bucket_path;
+use crate::model::access::heirs;
 use crate::model::access::rules::{self, Permit};
-use crate::model::access::user;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::{kv_store, settings};
 use crate::model::error::ApplyError;
@@ -65,11 +66,11 @@ pub(super) fn describe(
     now: ClusterTime,
 ) -> rusqlite::Result<wire::Snapshot> {
     let top = View::of(&snapshot).directory(tables, bucket.directory)?;
-    let user = snapshot.user.map(|id| user::by_id(tables, id)).transpose()?;
+    let user = snapshot.user.map(|id| heirs::owner_name(tables, id)).transpose()?;
     Ok(wire::Snapshot {
         name: snapshot.name,
         created_wall_millis: snapshot.created_wall_millis,
-        user: user.map(|user| user.map_or_else(|| "(removed)".to_owned(), |user| user.name)).unwrap_or_default(),
+        user: user.map(|name| name.unwrap_or_else(|| REMOVED_NAME.to_owned())).unwrap_or_default(),
         period: snapshot.period,
         files: top.files_below.saturating_sub(top.markers_below),
         bytes: top.bytes_below,

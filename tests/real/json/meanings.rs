@@ -45,6 +45,7 @@ pub(super) fn of_all_types() -> Vec<Meanings> {
         of::<client::replication::BacklogEntry>("replication status: files."),
         of::<client::overlay::ClusterLink>("cluster links: links."),
         of::<client::names::User>("whoami: "),
+        of::<client::removal::UserRemoval>("user remove: "),
         of::<client::buckets::BucketDetails>("bucket list: "),
         of::<client::access::Group>("group list: "),
         of::<client::access::Grant>("grant: "),

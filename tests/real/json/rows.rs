@@ -178,6 +178,7 @@ pub(super) const SUCCESSES: &[(&str, &[&str])] = &[
     ("bucket delete", &["bucket", "delete", "--yes", "eve"]),
     ("user remove --dry-run", &["user", "remove", "-n", "eve"]),
     ("user remove", &["user", "remove", "--yes", "eve"]),
+    ("user remove", &["user", "remove", "--yes", "eve", "--give-to", "bob"]),
     ("audit", &["audit"]),
     ("encryption create-key", &["encryption", "create-key", "KEYS"]),
     ("encryption rotate", &["encryption", "rotate", "KEYS"]),

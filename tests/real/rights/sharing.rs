@@ -165,6 +165,13 @@ impl Sharing {
             "LoginAnonymously" => ask!(login_anonymously(access::LoginAnonymouslyRequest {})),
             "ListIdentities" => ask!(list_identities(access::ListIdentitiesRequest::default())),
             "RelinkUser" => ask!(relink_user(access::RelinkUserRequest::default())),
+            "HandOverUser" => {
+                ask!(hand_over_user(access::HandOverUserRequest {
+                    name: "(removed)".into(),
+                    heir: name,
+                    dry_run: false
+                }))
+            }
             "DescribeSso" => ask!(describe_sso(access::DescribeSsoRequest {})),
             "BeginSso" => ask!(begin_sso(access::BeginSsoRequest::default())),
             "FinishSso" => ask!(finish_sso(access::FinishSsoRequest::default())),

@@ -50,6 +50,7 @@ fn buckets_groups_and_users_are_created_changed_and_removed() {
     admin.ok("bucket create project");
     assert_eq!(admin.ok("list /project"), "");
     ann.exits(3, "list /project");
+    hand_over(&installation, &admin, &ann);
 }
 
 #[test]
@@ -118,6 +119,9 @@ fn refuse_bad_input(admin: &Actor) {
         (3, "key revoke DBFS0123456789ABCDEF"),
         (3, "user remove zoe --yes"),
         (2, "user remove admin --yes"),
+        (3, "user remove bob --give-to zoe --yes"),
+        (2, "user remove bob --give-to bob --yes"),
+        (2, "user remove bob --give-to ann"),
     ] {
         admin.exits(code, line);
     }
@@ -137,4 +141,31 @@ fn remove_user(installation: &Installation, admin: &Actor, bob: &Actor) {
     successor.exits(3, "upload file /project/in/three");
     key.script.exits(4, "whoami");
     assert_eq!(admin.column("owner", "stat /project/in/one"), ["(removed)"]);
+}
+
+/// The heir gets the buckets and files, and none of the credentials.
+fn hand_over(installation: &Installation, admin: &Actor, ann: &Actor) {
+    admin.ok("grant add /project --user ann --rights list,write");
+    ann.ok("upload file /ann/own");
+    ann.ok("upload file /project/shared");
+    let key = ann.create_key("--path /ann");
+    let id = admin.column("access_key_id", "key list --user ann").remove(0);
+    let plan = admin.ok("user remove ann --give-to bob -n");
+    for part in [id.as_str(), "grant to user ann: list,write at /project", "bucket ann: 60"] {
+        assert!(plan.contains(part), "{part}: {plan}");
+    }
+    admin.exits(6, "user remove ann -n");
+    admin.ok("user set bob --quota 1KiB");
+    admin.exits(7, "user remove ann --give-to bob -n");
+    admin.ok("user set bob --quota none");
+    key.script.ok("list /ann");
+
+    assert!(admin.ok("user remove ann --give-to bob --yes").contains(&id));
+    admin.ok("user remove ann --give-to bob --yes");
+    key.script.exits(4, "whoami");
+    assert_eq!(admin.column("owner", "list /project"), ["bob"]);
+    assert_eq!(admin.column("owner", "stat /ann/own"), ["bob"]);
+    let successor = admin.add_user(installation, "ann");
+    successor.exits(3, "list /ann");
+    successor.ok("upload file /ann-2/own");
 }

@@ -55,6 +55,7 @@ pub(crate) mod update;
 pub(crate) mod upload;
 pub(crate) mod user;
 mod user_relink;
+mod user_remove;
 pub(crate) mod versions;
 pub(crate) mod watch;
 pub(crate) mod webhook;

@@ -2,13 +2,11 @@
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use common::units::ByteCount;
-use proto::error::ErrorCode;
 use serde_json::json;
 
 use crate::commands::bucket::row::describe_breakdown;
-use crate::commands::preflight::{self, parse_name};
 use crate::commands::quota::Quota;
-use crate::commands::user_relink;
+use crate::commands::{user_relink, user_remove};
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::human;
@@ -75,15 +73,8 @@ pub enum Verb {
     },
     /// Links users of single sign-on to their new identities at the provider (admin)
     Relink(user_relink::Args),
-    /// Removes a user who owns no bucket, with their grants and access keys (admin)
-    Remove {
-        /// The login name
-        #[arg(value_parser = parse_name)]
-        name: String,
-        /// Print what would be removed
-        #[arg(short = 'n', long)]
-        dry_run: bool,
-    },
+    /// Removes a user with their access keys, links and grants, and can hand over their buckets and files (admin)
+    Remove(user_remove::Args),
 }
 
 pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
@@ -93,7 +84,11 @@ pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
         Verb::Add { name, admin, quota, password_stdin } => {
             let password = secret::new_password(context, &name, password_stdin).await?;
             let role = if admin { Role::Admin } else { Role::User };
-            client.users().add(NewUser { name, password, role, quota }).await?
+            let user = client.users().add(NewUser { name, password, role, quota }).await?;
+            if let Err(error) = note_numbered_bucket(context, client, &user.name).await {
+                tracing::debug!(%error, "cannot look up the bucket of the new user");
+            }
+            user
         }
         Verb::List => {
             let users = client.users().list().await?;
@@ -139,30 +134,19 @@ pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
         Verb::Disable { name } => client.users().set_enabled(&name, false).await?,
         Verb::Enable { name } => client.users().set_enabled(&name, true).await?,
         Verb::Relink(args) => return user_relink::run(context, client, args).await,
-        Verb::Remove { name, dry_run } => return remove(context, client, name, dry_run).await,
+        Verb::Remove(args) => return user_remove::run(context, client, args).await,
     };
     print(context, &user)
 }
 
-async fn remove(context: &Context, client: &Client, name: String, dry_run: bool) -> Result<(), Failure> {
-    if dry_run || !context.options.yes {
-        if preflight::require_admin(client).await?.name == name {
-            return Err(Failure::of(ErrorCode::Invalid, "you cannot remove yourself"));
-        }
-        preflight::require_users(client, std::slice::from_ref(&name)).await?;
-        let buckets = client.buckets().list().await?.into_iter();
-        let owned: Vec<String> = buckets.filter(|bucket| bucket.owner == name).map(|bucket| bucket.name).collect();
-        if !owned.is_empty() {
-            return Err(Failure::of(ErrorCode::UserOwnsBuckets, format!("{name} owns buckets: {}", owned.join(", "))));
-        }
-        let object = format!("user {name} with their grants and access keys");
-        if dry_run {
-            return preflight::print_planned(&context.console, &name, &format!("remove {object}"));
-        }
-        context.confirm(format!("Remove {object}?")).await?;
+/// Says which bucket a new user has got, if a removed user's bucket still has their name.
+async fn note_numbered_bucket(context: &Context, client: &Client, name: &str) -> Result<(), client::Error> {
+    let Some(old) = client.buckets().find(name).await?.filter(|bucket| bucket.owner != name) else { return Ok(()) };
+    if let Some(own) = client.buckets().list().await?.into_iter().find(|bucket| bucket.owner == name) {
+        let text = format!("bucket {name} belongs to {}, so the bucket of user {name} is {}", old.owner, own.name);
+        context.console.message(&text);
     }
-    client.users().remove(&name).await?;
-    context.console.answer(&json!({ "name": name, "changed": true }), || format!("user {name} removed"))
+    Ok(())
 }
 
 fn role_parser() -> impl TypedValueParser<Value = Role> {

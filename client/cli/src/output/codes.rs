@@ -526,8 +526,8 @@ codes! {
         administrator";
     UserOwnsBuckets, Conflict, "A user cannot be removed while they own a bucket, including the one that is \
         named after them.",
-        "delete each bucket with `dbfs bucket delete NAME`, or transfer it with `dbfs bucket set NAME --owner \
-        USER`";
+        "hand the buckets over with `dbfs user remove NAME --give-to USER`, or delete each with `dbfs bucket delete \
+        NAME`";
     Version, Conflict, "The file has changed: its current version is not the one that you specified.", "check it with `dbfs stat` before you run the command again";
     Versioned, Conflict, "The bucket keeps version history or sends notifications, so the files of a directory must be \
         deleted or moved one by one.",

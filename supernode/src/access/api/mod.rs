@@ -5,6 +5,7 @@ pub(crate) mod create_user;
 pub(crate) mod get_ticket_rules;
 pub(crate) mod grants;
 pub(crate) mod groups;
+pub(crate) mod hand_over;
 pub(crate) mod keys;
 pub(crate) mod list_users;
 pub(crate) mod login;

@@ -1,9 +1,13 @@
 //! Creates a user, and the bucket of the same name.
+//!
+//! The bucket of a removed user keeps its name under its new owner. A later user of that name gets a bucket with a
+//! number instead, and no right in the old one (P9).
 
 use common::error::Kind;
 use common::ids::UserId;
 use common::time::ClusterTime;
 use consensus::{FeatureLevel, SpaceUse};
+use proto::account::USER_NAME_BYTES_MAX;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::reply::Body as Reply;
@@ -14,6 +18,7 @@ use super::describe;
 use crate::core::permission::{Action, check};
 use crate::core::refusal::Refusal;
 use crate::core::user_name::{check_name, is_identity};
+use crate::model::access::heirs;
 use crate::model::access::revoke_keys::BucketKeys;
 use crate::model::access::user::{self, User};
 use crate::model::apply_context::ApplyContext;
@@ -22,6 +27,9 @@ use crate::model::buckets::{bucket, create_delete};
 use crate::model::command::{ApplyResult, Audit, Declaration, Effects, LogCommand, RpcReply, largest};
 use crate::model::counter;
 use crate::model::fields::caller;
+
+/// Leaves room for a hyphen and a number of 8 digits.
+const BUCKET_STEM_BYTES_MAX: usize = USER_NAME_BYTES_MAX - 9;
 
 impl LogCommand for log::CreateUser {
     fn declare(&self) -> Declaration<'_> {
@@ -50,7 +58,7 @@ impl LogCommand for log::CreateUser {
         }
         check_name(&self.name)?;
         let name = self.name.as_str();
-        if is_taken(at.tables, name)? {
+        if is_taken(at.tables, name)? && !is_name_of_removed_user(at.tables, name)? {
             let message = format!("there is a user or bucket '{name}' already");
             return Err(Refusal::new(Kind::Conflict, ErrorCode::UserExists, message).into());
         }
@@ -64,6 +72,21 @@ impl LogCommand for log::CreateUser {
 
 pub(crate) fn is_taken(tables: &Connection, name: &str) -> rusqlite::Result<bool> {
     Ok(user::by_name(tables, name)?.is_some() || bucket::by_name(tables, name)?.is_some())
+}
+
+fn is_name_of_removed_user(tables: &Connection, name: &str) -> rusqlite::Result<bool> {
+    Ok(user::by_name(tables, name)?.is_none() && heirs::by_name(tables, name)?.is_some())
+}
+
+/// The first of `name`, `name-2`, `name-3` and so on that no user or bucket has.
+fn free_bucket_name(tables: &Connection, name: &str) -> rusqlite::Result<String> {
+    let mut candidate = name.to_owned();
+    let mut number = 1;
+    while is_taken(tables, &candidate)? {
+        number += 1;
+        candidate = format!("{name:.BUCKET_STEM_BYTES_MAX$}-{number}");
+    }
+    Ok(candidate)
 }
 
 /// Inserts the user and their bucket. The caller has checked the command.
@@ -86,7 +109,8 @@ pub(crate) fn insert(at: ApplyContext<'_>, command: &log::CreateUser) -> rusqlit
         keys_refused_before: ClusterTime::default(),
         created_wall_millis: command.wall_millis,
     };
+    let bucket_name = free_bucket_name(at.tables, name)?;
     user.insert(at.tables)?;
-    create_delete::insert(at, name, user.id, command.wall_millis, BucketKeys::Revoked)?;
+    create_delete::insert(at, &bucket_name, user.id, command.wall_millis, BucketKeys::Revoked)?;
     Ok(user)
 }

@@ -7,6 +7,7 @@ mod describe;
 mod entry_grants;
 pub(crate) mod grants;
 pub(crate) mod groups;
+pub(crate) mod hand_over;
 mod logout;
 pub(crate) mod public;
 pub(crate) mod remove_user;

@@ -5,6 +5,7 @@ pub(crate) mod chosen_keys;
 mod entry_grants;
 mod entry_past;
 mod expiry;
+mod hand_over;
 mod public;
 mod share_lifetime;
 mod share_saves;

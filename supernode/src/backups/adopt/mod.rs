@@ -30,6 +30,7 @@ use raft_server::recovery::end_of_lost_ids;
 use raft_server::row::{Encoded, NUMBER_MAX};
 
 use crate::core::refusal::Refusal;
+use crate::model::access::heirs;
 use crate::model::access::user::{self, User};
 use crate::model::apply_context::ApplyContext;
 use crate::model::backups::recovery;
@@ -186,7 +187,8 @@ impl<'a> Adopter<'a> {
 
     /// If the uploader was created after the backup, the bucket's owner takes their place.
     fn admit(&self, bucket: Bucket, origin: &Origin, leases: Leases<'_>) -> Result<Editor<'a>, ApplyError> {
-        let user = user::by_id(self.at.tables, UserId::new(origin.user_id))?.map_or(bucket.owner, |user| user.id);
+        let uploader = heirs::owner(self.at.tables, UserId::new(origin.user_id))?;
+        let user = user::by_id(self.at.tables, uploader)?.map_or(bucket.owner, |user| user.id);
         let timing =
             Timing { wall_millis: self.command.wall_millis, trash_keep_millis: self.command.trash_keep_millis };
         let writer = Writer::exempt_from_rights(self.at, bucket, user, timing)?.with_trash_period_min(TRASH_KEEP_MIN);

@@ -1,16 +1,18 @@
 //! Chooses the place of an adopted file: its upload path, or `lost+found`.
 //!
-//! Invariant (P9): a file returns only to the bucket that it was written to, and only if its owner is the same.
-//! Only administrators can read `lost+found`. A file there keeps the limit on the clusters that may store it.
+//! Invariant (P9): a file returns only to the bucket that it was written to, and only if its owner is the same, or that
+//! owner's heir. Only administrators can read `lost+found`. A file there keeps the limit on the clusters that may store
+//! it.
 
-use common::ids::{BucketId, VersionId};
+use common::ids::{BucketId, UserId, VersionId};
 use common::path::RemotePath;
 use proto::backup::v1::Origin;
 use proto::objects::path_of_key;
-use raft_server::row::{self, unreadable};
+use raft_server::row::{self, NUMBER_MAX, unreadable};
 use rusqlite::Connection;
 
 use crate::core::place::Place as ClusterPlace;
+use crate::model::access::heirs;
 use crate::model::access::revoke_keys::BucketKeys;
 use crate::model::access::user::{self, User};
 use crate::model::apply_context::ApplyContext;
@@ -31,7 +33,8 @@ pub(super) struct Place {
 }
 
 pub(super) fn original_bucket(tables: &Connection, origin: &Origin) -> rusqlite::Result<Option<Bucket>> {
-    Ok(bucket::by_id(tables, BucketId::new(origin.bucket_id))?.filter(|bucket| bucket.owner.get() == origin.owner_id))
+    let owner = heirs::owner(tables, UserId::new(origin.owner_id.min(NUMBER_MAX)))?;
+    Ok(bucket::by_id(tables, BucketId::new(origin.bucket_id))?.filter(|bucket| bucket.owner == owner))
 }
 
 /// Returns `None` if the bucket is gone, or if the path is a directory or lies below a file.

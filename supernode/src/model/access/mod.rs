@@ -7,6 +7,7 @@ pub(crate) mod entry_period;
 pub(crate) mod expiry;
 pub(crate) mod grant;
 pub(crate) mod group;
+pub(crate) mod heirs;
 pub(crate) mod key;
 pub(crate) mod key_details;
 pub(crate) mod key_use;

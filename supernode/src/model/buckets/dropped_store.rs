@@ -68,6 +68,11 @@ pub(crate) fn grants(tables: &Connection, id: u64) -> rusqlite::Result<Vec<(User
     row::all(tables, "SELECT grantee, rights FROM kv_dropped_grants WHERE store_id = ?1 ORDER BY grantee", [sql(id)])
 }
 
+/// Gives the dropped stores of `from` to `to`.
+pub(crate) fn change_owner(tables: &Connection, from: UserId, to: UserId) -> rusqlite::Result<()> {
+    TABLES.execute(tables, "UPDATE kv_dropped SET owner = ?2 WHERE owner = ?1", [sql(from), sql(to)])
+}
+
 /// Whether the end of an undo window may purge a store (P6). Not until the recovery of any group is confirmed.
 pub(crate) fn may_expire(tables: &Connection) -> rusqlite::Result<bool> {
     safeguard::allows(tables, Target::DroppedStore)

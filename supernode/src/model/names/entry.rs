@@ -3,6 +3,7 @@
 use common::ids::{Digest, DirectoryId, VersionId};
 use common::path::RemotePath;
 use consensus::level_of_tables;
+use proto::account::REMOVED_NAME;
 use proto::metadata::{LOST, MODIFIED_NANOS, PARTS, S3_MODIFIED, parse_seconds};
 use proto::mounts::v1::Inode;
 use proto::names::v1::EntryDetails;
@@ -14,7 +15,7 @@ use rusqlite::{Connection, OptionalExtension, Row};
 
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
-use crate::model::access::{rules, user};
+use crate::model::access::{heirs, rules};
 use crate::model::buckets::bucket::Bucket;
 use crate::model::error::ApplyError;
 use crate::model::levels;
@@ -37,7 +38,7 @@ pub(crate) enum Kind {
 pub(crate) struct Entry {
     pub(crate) kind: Kind,
     pub(crate) path: String,
-    /// The user who uploaded the file, or who owns the bucket.
+    /// The user who uploaded the file or that user's heir, or the owner of the bucket.
     pub(crate) owner: String,
     /// When the file was stored, the directory was changed, or the bucket was created.
     pub(crate) modified_wall_millis: u64,
@@ -121,7 +122,9 @@ const ENTRY_BYTES: usize = 128;
 
 impl Entry {
     /// Reads [`FILE_COLUMNS`], from column `at` on, as the entry of the file at `path`. `saved` replaces the metadata.
+    /// `connection` is asked only for the heir of a removed writer.
     pub(crate) fn read_file(
+        connection: &Connection,
         path: String,
         row: &Row<'_>,
         mut at: usize,
@@ -137,7 +140,11 @@ impl Entry {
             inode: None,
             commit: log::Commit::default(),
         };
-        let (owner, modified_wall_millis) = (next(row, &mut at)?, next(row, &mut at)?);
+        let mut owner: String = next(row, &mut at)?;
+        if owner == REMOVED_NAME {
+            owner = heirs::name_for_version(connection, file.version)?.unwrap_or(owner);
+        }
+        let modified_wall_millis = next(row, &mut at)?;
         let log::MetadataList { entries: metadata, attributes, inode, commit, .. } =
             saved.map_or_else(|| next(row, &mut at).map(|Encoded(stored)| stored), Ok)?;
         (file.attributes, file.inode) = (attributes.map(Box::new), inode.map(Box::new));
@@ -225,7 +232,7 @@ pub(crate) fn without_clusters(
     let saved = view.saved_metadata(connection, version)?;
     connection
         .prepare_cached(&format!("SELECT {FILE_COLUMNS} FROM versions v {FILE_JOINS} WHERE v.version_id = ?1"))?
-        .query_row([sql(version)], |row| Entry::read_file(path, row, 0, saved))
+        .query_row([sql(version)], |row| Entry::read_file(connection, path, row, 0, saved))
         .optional()
 }
 
@@ -242,7 +249,7 @@ pub(crate) fn of_superseded(connection: &Connection, path: String, row: &Version
         inode: inode.map(Box::new),
         commit: commit.unwrap_or_default(),
     };
-    let owner = user::by_id(connection, row.user)?.map(|user| user.name).unwrap_or_default();
+    let owner = heirs::owner_name(connection, row.user)?.unwrap_or_default();
     Ok(Entry::of_file(path, owner, row.modified_wall_millis, entries, file))
 }
 

@@ -363,7 +363,9 @@ fn files(
             "SELECT f.name, {FILE_COLUMNS} FROM files f CROSS JOIN versions v ON v.version_id = f.version_id {FILE_JOINS}
              WHERE f.directory_id = ?1 AND f.name {operator} ?2 AND f.name != ?4 ORDER BY f.name LIMIT ?3"
         ))?
-        .query_map((sql(directory), bound.text(), sql(limit), hidden), |row| Entry::read_file(row.get(0)?, row, 1, None))?
+        .query_map((sql(directory), bound.text(), sql(limit), hidden), |row| {
+            Entry::read_file(connection, row.get(0)?, row, 1, None)
+        })?
         .collect()
 }
 

@@ -171,6 +171,22 @@ pub(crate) fn insert_ended(
     )
 }
 
+/// The bytes that the open sessions of other users have reserved in the buckets of `owner`.
+pub(crate) fn reserved_by_others(connection: &Connection, owner: UserId) -> rusqlite::Result<u64> {
+    let query = "SELECT coalesce(sum(reserved_bytes), 0) FROM uploads
+                 WHERE state = 1 AND reserved_bytes > 0 AND touched_millis >= 0 AND charged_to = ?1 AND user_id != ?1";
+    row::one(connection, query, [sql(owner)])
+}
+
+/// Charges the bytes of [`reserved_by_others`] to `heir`. The sessions of `removed` itself can never be published.
+pub(crate) fn move_reservations(connection: &Connection, removed: UserId, heir: UserId) -> rusqlite::Result<()> {
+    let reserved = amount(reserved_by_others(connection, removed)?)?;
+    user::adjust_usage(connection, heir, UsageDelta { reserved, ..UsageDelta::default() })?;
+    let statement = "UPDATE uploads SET charged_to = ?2
+        WHERE state = 1 AND reserved_bytes > 0 AND touched_millis >= 0 AND charged_to = ?1 AND user_id != ?1";
+    row::execute(connection, statement, [sql(removed), sql(heir)])
+}
+
 /// Records that a client still needs the session, and stores the client's login id.
 pub(crate) fn touch(connection: &Connection, id: UploadId, login: u64, now: ClusterTime) -> rusqlite::Result<()> {
     let statement = "UPDATE uploads SET touched_millis = ?2, login_id = ?3 WHERE upload_id = ?1 AND state = 1";

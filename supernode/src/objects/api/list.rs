@@ -10,7 +10,7 @@ use super::to_wire;
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::core::refusal::Refusal;
-use crate::model::access::{by_key, user};
+use crate::model::access::{by_key, heirs};
 use crate::model::names::history::SelectedVersion;
 use crate::model::names::slot::Slot;
 use crate::model::versions::extents::{self, Extent};
@@ -107,7 +107,7 @@ fn describe(tables: &Connection, upload: Multipart) -> rusqlite::Result<wire::Mu
     Ok(wire::MultipartUpload {
         multipart_id: upload.id.get(),
         key: upload.key,
-        owner: user::by_id(tables, upload.user)?.map(|user| user.name).unwrap_or_default(),
+        owner: heirs::owner_name(tables, upload.user)?.unwrap_or_default(),
         created_wall_millis: upload.created_wall_millis,
         checksum: attributes.digests.and_then(|digests| digests.checksum),
         encrypted: attributes.encrypted,

@@ -10,7 +10,7 @@ use proto::objects::v1::Attributes;
 use raft_server::row::unreadable;
 use rusqlite::Connection;
 
-use crate::model::access::user;
+use crate::model::access::heirs;
 use crate::model::buckets::bucket::Bucket;
 use crate::model::names::entry::{self, Entry, Kind};
 use crate::model::names::history::{self, Record};
@@ -57,7 +57,7 @@ impl Object {
         if !row.marker {
             return Ok(Self { latest: false, since, ..Self::current(tables, bucket, row.key, path, row.version)? });
         }
-        let owner = user::by_id(tables, row.user)?.map(|user| user.name).unwrap_or_default();
+        let owner = heirs::owner_name(tables, row.user)?.unwrap_or_default();
         let modified_wall_millis = row.wall_millis;
         let entry = Entry { kind: Kind::File, path, owner, modified_wall_millis, ..Entry::of_root() };
         let attributes = history::marker_attributes(tables, &row)?;

@@ -99,6 +99,8 @@ async fn change_users(table: &mut Table) {
     table.as_root(message!(access::DeleteBucketRequest { name: "ada" })).await;
     table.row(message!(access::RemoveUserRequest { name: "ada" })).await;
     table.as_root(message!(names::CreateUserRequest { name: "ada", password: PASSWORD })).await;
+    table.as_root(message!(names::CreateUserRequest { name: "leaver", password: PASSWORD })).await;
+    assert!(table.row(message!(access::HandOverUserRequest { name: "leaver", heir: "ada" })).await.changed);
 }
 
 async fn change_buckets(table: &mut Table) {

@@ -160,6 +160,11 @@ const ACCOUNTS: &[Row] = &[
         all.team.change(&format!("DELETE buckets/{name}"), Value::Null);
         change(format!("users/{name}")).with_list_probe("users", name)
     }),
+    ("GET users/{name}/removal", ADMIN, |_, _| read("users/alice/removal", "kept_grants")),
+    ("POST users/{name}/removal", ADMIN, |all, name| {
+        all.team.add_user(name);
+        change(format!("users/{name}/removal")).body(json!({"give_to": "admin"})).with_list_probe("users", name)
+    }),
     ("GET keys", ACCOUNT, |_, _| read("keys?user=alice", "/team/docs")),
     ("POST keys", LOGIN, |_, _| change("keys").body(json!({})).with_probe(Caller, "GET keys", "access_key_id")),
     ("POST keys", ACCOUNT, |_, name| {

@@ -112,6 +112,10 @@ fn administer(draw: &Draw) -> Change {
         7 => draw.one_of([
             Change::DeleteGroup(GROUP.to_owned()),
             Change::RemoveUser(draw.one_of(["bob", "eve", "team"]).to_owned()),
+            Change::HandOverUser(log::HandOverUser {
+                name: draw.one_of(["eve", "team", "(removed)"]).to_owned(),
+                heir: user,
+            }),
         ]),
         _ => Change::UpdateBucket(log::UpdateBucket {
             name,
