@@ -507,6 +507,14 @@ gateway:
     certificate_file: ""
     # The private key of certificate_file.
     key_file: ""
+  # The access log (docs/operate/monitoring.md).
+  access_log:
+    # Writes one line of JSON for each request.
+    enabled: false
+    # A regular file. Empty: stdout, or with `dbfs server` and `dbfs up`, logs/NAME.access.log.
+    output_file: ""
+    # At this size, the file replaces FILE.old, and a new one begins. 0: another program rotates the file.
+    file_bytes_max: 64 MiB
   # Resource limits.
   limits:
     # Memory for the content of all transfers. Further transfers wait. Scales.

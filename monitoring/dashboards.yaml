@@ -1077,6 +1077,13 @@
           unit: short
           queries:
             '{{node}}': sum by (node) (increase(dbfs_gateway_failovers_total{@}[5m]))
+        - title: Dropped lines of the access log in 5 minutes
+          description: >-
+            Requests that the access log lacks, normally 0. Check the log's disk, or the program that reads the
+            gateway's stdout.
+          unit: short
+          queries:
+            '{{node}}': sum by (node) (increase(dbfs_gateway_access_log_dropped_lines_total{@}[5m]))
         - title: Connections
           description: >-
             Open connections. They follow the number of clients; steady growth suggests a client that leaks them.

@@ -40,6 +40,7 @@ pub mod tls;
 
 pub mod config;
 pub mod fail;
+pub mod line_log;
 pub mod reload;
 pub mod retry;
 pub mod shutdown;

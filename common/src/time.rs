@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use time::OffsetDateTime;
 
 /// A point on one process's monotonic clock. Not comparable between processes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -79,6 +80,13 @@ impl WallTime {
     /// Milliseconds since 1970-01-01 00:00 UTC.
     pub const fn as_millis(self) -> u64 {
         self.0
+    }
+
+    /// For example `2026-01-02T03:04:05.678Z`.
+    pub fn to_rfc3339(self) -> String {
+        let at = OffsetDateTime::from_unix_timestamp((self.0 / 1000).cast_signed());
+        let at = at.unwrap_or(OffsetDateTime::UNIX_EPOCH);
+        format!("{}T{:02}:{:02}:{:02}.{:03}Z", at.date(), at.hour(), at.minute(), at.second(), self.0 % 1000)
     }
 }
 
@@ -250,6 +258,11 @@ mod tests {
         time.advance(Duration::from_secs(6));
         assert!(sleeper.await.is_ok_and(|outcome| outcome.is_none()));
         assert_eq!(clock.now().since(Instant::default()), Duration::from_secs(6));
+    }
+
+    #[test]
+    fn wall_time_is_written_in_utc_with_milliseconds() {
+        assert_eq!(WallTime::from_millis(1_767_323_045_008).to_rfc3339(), "2026-01-02T03:04:05.008Z");
     }
 
     #[test]

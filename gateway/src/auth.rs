@@ -54,7 +54,10 @@ impl FromRequestParts<Gateway> for Caller {
     async fn from_request_parts(parts: &mut Parts, _: &Gateway) -> Result<Self, Problem> {
         let (exchange, headers) = (Exchange::from_extensions(&parts.extensions), &parts.headers);
         if let Some(Authorization(key)) = headers.typed_get::<Authorization<Basic>>() {
-            return Box::pin(Self::with_key(exchange, key.username().trim(), key.password().trim())).await;
+            let id = key.username().trim();
+            let caller = Box::pin(Self::with_key(exchange, id, key.password().trim())).await?;
+            caller.exchange.notes.set_access_key_id(id);
+            return Ok(caller);
         }
         Self::with_token(exchange, &token(parts)?).await
     }
@@ -126,6 +129,7 @@ impl Caller {
     async fn identify(exchange: Exchange, token: &str) -> Result<Self, Problem> {
         let client = client_with(&exchange, token)?;
         let user = Box::pin(client.users().whoami()).await?;
+        exchange.notes.set_user(&user.name);
         Ok(Self { client, account: user.id, user, exchange })
     }
 

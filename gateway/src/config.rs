@@ -36,6 +36,7 @@ common::settings! {
         pub trusted_proxies: Vec<String> = Vec::new(),
         pub s3: S3 = S3::default(),
         pub tls: Tls = Tls::default(),
+        pub access_log: AccessLog = AccessLog::default(),
         pub limits: Limits = Limits::default(),
         pub shutdown: ShutdownTimes = ShutdownTimes::default(),
     }
@@ -68,6 +69,19 @@ common::settings! {
         pub certificate_file: PathBuf = PathBuf::new(),
         /// The private key of `certificate_file`.
         pub key_file: PathBuf = PathBuf::new(),
+    }
+}
+
+common::settings! {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct AccessLog {
+        /// Writes one line of JSON for each request.
+        pub enabled: bool = false,
+        /// Empty: stdout.
+        pub output_file: PathBuf = PathBuf::new(),
+        /// The file is rotated at this size. Zero: another program rotates it.
+        pub file_bytes_max: ByteCount = ByteCount::mib(64),
     }
 }
 
@@ -128,6 +142,8 @@ impl Config {
         let is_pair = is_set(certificate_file) == is_set(key_file);
         SECTION.require(is_pair, "tls.key_file", "set both certificate_file and key_file, or neither")?;
         self.validate_s3()?;
+        let is_too_small = (1..1 << 20).contains(&self.access_log.file_bytes_max.get());
+        SECTION.require(!is_too_small, "access_log.file_bytes_max", "must be 0 or at least 1MiB")?;
         for (key, span) in [("shutdown.delay", self.shutdown.delay), ("shutdown.grace", self.shutdown.grace)] {
             SECTION.require(span.as_millis() <= 24 * 3_600_000, key, "must be at most 24h")?;
         }

@@ -13,6 +13,8 @@ pub enum Error {
     Identity(#[source] Cause),
     #[error("cannot use the certificate for HTTPS")]
     Certificate(#[source] Cause),
+    #[error("cannot write the access log")]
+    AccessLog(#[source] std::io::Error),
     #[error("cannot listen on {address}")]
     Listen { address: String, source: std::io::Error },
     #[error("cannot register metrics")]

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use proto::error::ErrorCode;
 use server::slots::ConnectionSlot;
 
+use crate::access_log::notes::Notes;
 use crate::anonymous_state::Permit;
 use crate::memory::Budget;
 use crate::metrics::GaugeGuard;
@@ -39,6 +40,8 @@ pub(crate) struct Exchange {
     id: Arc<Mutex<Option<String>>>,
     /// Set once the request is admitted as an anonymous one.
     pub(crate) anonymous: Option<Arc<Permit>>,
+    /// The facts for the request's line in the access log.
+    pub(crate) notes: Notes,
     received: Instant,
     /// The bytes that the connection has taken so far.
     written: Arc<AtomicU64>,
@@ -59,6 +62,7 @@ impl Exchange {
             address: client_address(peer, headers, &gateway.proxies),
             id: Arc::default(),
             anonymous: None,
+            notes: Notes::new(gateway.access_log.is_some()),
             received: gateway.seams.clock.now(),
             written: Arc::clone(written),
             _active: Arc::new(GaugeGuard::new(&gateway.metrics.requests_active, 1)),

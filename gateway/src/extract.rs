@@ -6,6 +6,7 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::exchange::Exchange;
 use crate::problem::Problem;
 use crate::request_body::RequestBody;
 use crate::state::Gateway;
@@ -21,12 +22,14 @@ impl<T: DeserializeOwned> FromRequest<Gateway> for Json<T> {
     type Rejection = Problem;
 
     async fn from_request(request: Request, gateway: &Gateway) -> Result<Self, Problem> {
+        let notes = Exchange::from_extensions(request.extensions()).notes;
         let body = RequestBody::from_request(request, gateway).await?.read_all(JSON_BYTES_MAX).await?;
         let text = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body);
         // Require a JSON object, because serde would also deserialize a struct from an array.
         if !text.trim_ascii_start().starts_with(b"{") {
             return Err(Problem::invalid("the request body must be a JSON object"));
         }
+        notes.set_path_from_json(text);
         axum::Json::from_bytes(text).map(|json| Self(json.0)).map_err(|error| Problem::invalid(error.body_text()))
     }
 }

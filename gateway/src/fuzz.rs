@@ -10,6 +10,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use dbfs_tests::fuzz::{Target, run};
 
+use crate::access_log::request::Summary;
 use crate::exchange::client_address;
 use crate::transfer::conditions::Validators;
 use crate::transfer::dates::Dates;
@@ -69,4 +70,15 @@ fn rest_headers_are_refused_or_round_trip() {
         Target::new("fragment", ["/files/a%20b?c".to_owned()], |it| it.clone().into_bytes(), read_fragment),
         Target::new("media type", ["text/plain; charset=utf-8".to_owned()], |it| it.clone().into_bytes(), read_type),
     ]);
+}
+
+#[test]
+fn any_url_has_a_summary_for_the_access_log() {
+    let routes = ["/dav/{*path}", "/api/v1/list", "/api/v1/buckets/{name}"];
+    let examples = ["/dav/b/a%20b", "/api/v1/list?limit=1&path=%2Fb", "/api/v1/buckets/b"];
+    run(&[Target::parser("access log", examples, move |bytes| {
+        let Ok(request) = axum::http::Request::get(bytes).body(()) else { return false };
+        routes.into_iter().for_each(|route| drop(Summary::of(&request, route)));
+        true
+    })]);
 }

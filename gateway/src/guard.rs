@@ -48,6 +48,7 @@ pub(crate) async fn handle(exchange: Exchange, request: Request, next: Next) -> 
     };
     let (id, status) = (exchange.id(), response.status());
     if let Some(problem) = response.extensions_mut().remove::<Problem>() {
+        exchange.notes.set_error(&problem.code);
         if status.is_server_error() && problem.code != ErrorCode::Busy {
             tracing::warn!(id, %method, route, code = %problem.code, detail = problem.detail, "request failed");
         }

@@ -16,6 +16,7 @@ mod drain;
 mod heartbeat;
 mod listener;
 
+mod access_log;
 mod guard;
 mod openapi;
 mod routes;
@@ -45,7 +46,7 @@ mod transfer;
 #[cfg(test)]
 mod fuzz;
 
-pub use config::{Config, Limits, S3, ShutdownTimes, Tls};
+pub use config::{AccessLog, Config, Limits, S3, ShutdownTimes, Tls};
 pub use error::Error;
 pub use routes::openapi_document;
 pub use run::run;

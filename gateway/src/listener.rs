@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::http::{HeaderValue, header};
+use axum::middleware::from_fn;
 use common::net::{Connection, Listen};
 use common::task;
 use common::tls::Reloadable;
@@ -30,7 +31,7 @@ use crate::error::Error;
 use crate::exchange::Exchange;
 use crate::state::Gateway;
 use crate::transfer::tus;
-use crate::{anonymous_state, routes, s3};
+use crate::{access_log, anonymous_state, routes, s3};
 
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 /// The size of a connection's read buffer, which also limits the size of a request's line and headers.
@@ -95,6 +96,7 @@ pub(crate) async fn serve(gateway: &Gateway, Port { protocol, mut socket, counts
         Protocol::Web => routes::router(gateway),
         Protocol::S3 => s3::Service::router(gateway),
     };
+    let router = if gateway.access_log.is_some() { router.layer(from_fn(access_log::handle)) } else { router };
     let tasks = TaskTracker::new();
     while let Some((mut stream, slot)) = slots.accept(socket.as_mut(), &gateway.closing).await {
         let (gateway, router, tls, slot) = (Arc::clone(gateway), router.clone(), tls.clone(), Arc::new(slot));

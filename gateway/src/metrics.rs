@@ -31,6 +31,8 @@ server::metrics! {
         transfers_waiting: IntGauge = "dbfs_gateway_transfers_waiting",
         /// Uploads that left a failed cluster. Each started again in another cluster, or was answered with status 503.
         failovers: IntCounter = "dbfs_gateway_failovers_total",
+        /// Lines that the access log lacks, because its output was too slow or failed.
+        access_log_dropped_lines: IntCounter = "dbfs_gateway_access_log_dropped_lines_total",
         /// Anonymous reads, by the request limit that refused them: `none`, `total` or `address`.
         anonymous_requests: IntCounterVec = "dbfs_gateway_anonymous_requests_total" ["limit"],
         /// Anonymous requests in progress.

@@ -19,7 +19,7 @@ use crate::listener::{Port, Protocol};
 use crate::memory::Budget;
 use crate::metrics::Metrics;
 use crate::state::{Gateway, Shared};
-use crate::{drain, heartbeat, listener};
+use crate::{access_log, drain, heartbeat, listener};
 
 const KEY_TOKENS_MAX: usize = 4096;
 
@@ -62,6 +62,7 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
         appends: Cache::new(config.limits.connections_max as usize),
         s3_hints: crate::s3::Hints::default(),
         key_tokens: Cache::new(KEY_TOKENS_MAX),
+        access_log: access_log::start(&config.access_log, &metrics).map_err(Error::AccessLog)?,
         metrics,
         config,
         seams,
@@ -83,6 +84,9 @@ async fn run_process(config: Config, seams: Seams) -> Result<(), Error> {
         shutdown.guard(reconnect_on_identity_change(&gateway, &identity, &expiry)),
     );
     drain::wait_for_cleanup(&gateway).await;
+    if let Some(log) = &gateway.access_log {
+        log.flush(&gateway.seams.clock).await;
+    }
     Ok(())
 }
 

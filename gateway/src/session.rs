@@ -60,6 +60,7 @@ async fn log_in(
     Json(given): Json<Credentials>,
 ) -> Result<impl IntoResponse, Problem> {
     let login = exchange.client(None).login(given.user.trim(), &given.password).await?;
+    exchange.notes.set_user(&login.user.name);
     let cookie = [(header::SET_COOKIE, session_cookie(&exchange.gateway, &login.token, login.expires_in.as_secs()))];
     let token = Some(login.token).filter(|_| !headers.contains_key(CSRF_HEADER));
     let expires_in_millis = Some(login.expires_in.as_millis() as u64);

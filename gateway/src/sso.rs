@@ -92,6 +92,7 @@ async fn finish(exchange: Exchange, headers: HeaderMap, query: Result<Query<SsoA
         // The browser withholds the strict session cookie from the page load that follows, but sends it with the
         // page's own requests.
         Ok(login) => {
+            exchange.notes.set_user(&login.user.name);
             let session = session_cookie(gateway, &login.token, login.expires_in.as_secs());
             redirect(&format!("/#{next}"), [session, set_cookie(gateway, ATTEMPT_COOKIE, "", 0, ATTEMPT_ATTRIBUTES)])
         }

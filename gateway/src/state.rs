@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use client::gateway::GatewayLink;
 use common::ids::{UploadId, UserId};
+use common::line_log::LineLog;
 use common::shutdown::Shutdown;
 use common::time::Instant;
 use ipnet::IpNet;
@@ -40,6 +41,7 @@ pub(crate) struct Shared {
     pub(crate) anonymous: Anonymous,
     pub(crate) change_streams: StreamSlots,
     pub(crate) metrics: Metrics,
+    pub(crate) access_log: Option<LineLog>,
     /// Caches the token of each access key with its time of issue, keyed by a digest of the key's id and secret.
     pub(crate) key_tokens: Cache<blake3::Hash, (String, Instant)>,
     /// One lock per resumable upload. Each appending request holds a read lock, so that HEAD can wait for appends to

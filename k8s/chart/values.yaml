@@ -46,6 +46,8 @@ clusters:
 
 gateways:
   replicas: 2
+  # Writes one line of JSON for each request to the pods' logs. See docs/operate/monitoring.md.
+  accessLog: false
   # Raise the memory together with gateway.limits.memory_bytes_max.
   resources:
     requests: {cpu: 250m, memory: 512Mi}

@@ -221,12 +221,19 @@ pub(crate) async fn gateway(context: &Context, args: ServerArgs) -> Result<(), F
     // Probes and metrics are answered for as long as the gateway finishes its requests.
     let seams = start_monitoring(context, &config, &owner, None, &Shutdown::new()).await?;
     derive_limits(context, &args, &mut config, ServerRole::Gateway);
+    // The children of `dbfs server` and `dbfs up` have no stdout.
+    let output_file = &mut config.gateway.access_log.output_file;
+    if let Some(log) = args.log.as_ref().filter(|_| output_file.as_os_str().is_empty()) {
+        *output_file = log.with_extension("access.log");
+    }
     gateway::run(config.gateway, seams).await.map_err(|error| match error {
         gateway::Error::Identity(_) => {
             Failure::of(ErrorCode::Identity, chain(&error)).hint("`dbfs cert issue --gateway` writes an identity")
         }
         gateway::Error::Certificate(_) => Failure::of(ErrorCode::Config, chain(&error))
             .hint("check gateway.tls.certificate_file and gateway.tls.key_file"),
+        gateway::Error::AccessLog(_) => Failure::of(ErrorCode::Config, chain(&error))
+            .hint("set gateway.access_log.output_file to a file in a writable directory, or leave it empty"),
         _ => role_failure("gateway", error.kind(), &error),
     })
 }

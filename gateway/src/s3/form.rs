@@ -50,6 +50,7 @@ pub(super) async fn upload(
     in_file.store(true, Ordering::Relaxed);
 
     address.key = key_of(&fields, &file)?;
+    exchange.notes.set_s3_request(Operation::PostObject.name(), &address.bucket, &address.key);
     fields.extend([("key".to_owned(), address.key.clone()), ("bucket".to_owned(), address.bucket.clone())]);
     let signature = Signature::from_form(|name| fields.get(name).map(String::as_str))?;
     let (caller, _) = logins.authenticate(exchange, &signature).await?;

@@ -17,6 +17,7 @@ pub(super) fn count(exchange: &Exchange, operation: &str, status: StatusCode) {
 
 pub(super) fn error_response(exchange: &Exchange, operation: &str, error: Error) -> Response {
     let id = exchange.id();
+    exchange.notes.set_error(error.code.name());
     if matches!(error.code, Code::InternalError | Code::ServiceUnavailable) {
         tracing::warn!(id, operation, detail = error.message, "request failed");
     }

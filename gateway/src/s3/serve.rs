@@ -56,10 +56,15 @@ impl Service {
             address.as_ref().map_err(Error::clone).and_then(|address| Operation::from_request(&request, address));
         let address = address.unwrap_or_default();
         let is_anonymous = request.method != Method::OPTIONS && anonymous::is_anonymous(&request, &address);
-        let (name, outcome) = if request.method == Method::OPTIONS {
-            ("Preflight", cors::preflight(&exchange, &request, &address.bucket).await)
+        let name = match &operation {
+            _ if request.method == Method::OPTIONS => "Preflight",
+            Ok(operation) => operation.name(),
+            Err(_) => "unknown",
+        };
+        exchange.notes.set_s3_request(name, &address.bucket, &address.key);
+        let outcome = if request.method == Method::OPTIONS {
+            cors::preflight(&exchange, &request, &address.bucket).await
         } else {
-            let name = operation.as_ref().map_or("unknown", |operation| operation.name());
             let outcome = async {
                 match is_anonymous {
                     true => anonymous::respond(&exchange, &request, address.clone(), operation).await,
@@ -67,7 +72,7 @@ impl Service {
                 }
             };
             let outcome = exchange.gateway.connectivity.limit_upload(&request.method, Box::pin(outcome)).await;
-            (name, outcome.unwrap_or_else(|problem| Err(problem.into())))
+            outcome.unwrap_or_else(|problem| Err(problem.into()))
         };
         let mut response = outcome.unwrap_or_else(|error| error_response(&exchange, name, address.explain(error)));
         if is_anonymous {

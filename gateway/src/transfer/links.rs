@@ -192,6 +192,8 @@ impl Link {
             }
             (outcome, _) => outcome?,
         };
+        exchange.notes.set_access_key_id(&opened.share.id);
+        exchange.notes.set_path(&opened.share.path);
         let caller = Caller::for_link(exchange, &opened.token).await?;
         Ok(Self { path: opened.share.path.parse()?, share: opened.share, secret, unlock: opened.unlock, caller })
     }
@@ -207,7 +209,12 @@ impl Link {
     fn join(&self, name: &str) -> Result<RemotePath, Problem> {
         // Check the name on its own first, because the error quotes the whole path.
         RemotePath::root().join(name)?;
-        Ok(self.path.join(name)?)
+        let path = self.path.join(name)?;
+        // A client that resolves the link's URL against itself repeats the secret in the name.
+        if !name.contains(self.secret.as_str()) {
+            self.caller.exchange.notes.set_path(path.as_str());
+        }
+        Ok(path)
     }
 
     /// The entry `name` in the shared directory, or the shared entry if `name` is empty. `None` for an upload link.

@@ -116,6 +116,7 @@ async fn create_upload(caller: Caller, headers: HeaderMap) -> Result<Response, P
         field("path").ok_or_else(|| Problem::invalid("Upload-Metadata needs `path`, with /BUCKET/PATH in UTF-8"))?;
     let name = field("filename").filter(|_| path.ends_with('/')).unwrap_or_default();
     let path: RemotePath = format!("/{}{name}", path.strip_prefix('/').unwrap_or(path)).parse()?;
+    caller.exchange.notes.set_path(path.as_str());
     let condition = conditions::for_write(&caller, &path, &headers).await?;
     let mut options = upload::options(&caller, Some(size), condition, media_type::metadata(field("filetype")))?;
     (options.resumable, options.label) = (true, text.to_owned());
@@ -134,6 +135,7 @@ async fn create_upload(caller: Caller, headers: HeaderMap) -> Result<Response, P
 async fn get_upload_offset(caller: Caller, Path(upload): Path<Upload>) -> Result<impl IntoResponse, Problem> {
     caller.exchange.gateway.seams.clock.timeout(APPEND_WAIT_MAX, upload.append_lock(&caller)?.write()).await;
     let upload = caller.uploads().continue_chunked(upload.id()?).await?;
+    caller.exchange.notes.set_path(upload.path().as_str());
     Ok([
         ("upload-offset", upload.offset().to_string()),
         ("upload-length", upload.size_max().to_string()),
@@ -160,6 +162,7 @@ async fn append_to_upload(
     let claimed = numeric_header(&headers, "Upload-Offset")?;
     let _appending = upload.append_lock(&caller)?.read_owned().await;
     let mut upload = caller.uploads().continue_chunked(upload.id()?).await?;
+    caller.exchange.notes.set_path(upload.path().as_str());
     if claimed != upload.offset() {
         let detail = format!("the upload continues at offset {}, not at {claimed}", upload.offset());
         return Err(Problem::new(StatusCode::CONFLICT, ErrorCode::UploadOffset, detail));

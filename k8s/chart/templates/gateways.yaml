@@ -78,6 +78,9 @@ spec:
             - name: DBFS__GATEWAY__TRUSTED_PROXIES
               value: {{ toJson $expose.trustedProxies | quote }}
             {{- end }}
+            {{- if $own.accessLog }}
+            - {name: DBFS__GATEWAY__ACCESS_LOG__ENABLED, value: "true"}
+            {{- end }}
           ports:
             - {name: web, containerPort: 7080}
             - {name: s3, containerPort: 7090}

@@ -1,5 +1,6 @@
 //! The web gateway, with real processes.
 
+mod access_log;
 mod api;
 mod audited;
 mod browser;

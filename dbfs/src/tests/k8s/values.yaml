@@ -6,6 +6,7 @@ supernodes:
   tolerations: [{key: storage, operator: Exists}]
 clusters:
   "no": {site: "3", chunks: {size: 2Ti}}
+gateways: {accessLog: true}
 expose: {type: loadBalancer, webHost: 192.0.2.1, s3Host: 192.0.2.1, annotations: {port: "4"}}
 existingSecrets: {ca: "5", admin: "6", masterKey: "7"}
 encryption: {enabled: true}

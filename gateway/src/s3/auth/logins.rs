@@ -62,6 +62,8 @@ impl Logins {
                 login
             }
         };
+        exchange.notes.set_user(&login.user.name);
+        exchange.notes.set_access_key_id(&signature.access_key_id);
         Ok((Caller::from_login(exchange.clone(), &login.token, login.user.clone())?, login.signing_key.clone()))
     }
 
