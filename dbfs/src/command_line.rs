@@ -49,6 +49,7 @@ pub(crate) enum Command {
     Mount(mount_command::args::Args),
     #[command(alias = "umount")]
     Unmount(mount_command::unmount::Args),
+    CallLog(mount_command::call_log::Args),
     Import(import::Args),
     Cluster(cluster::Args),
     Node(node::Args),

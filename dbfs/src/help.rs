@@ -16,6 +16,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "import",
             "mount",
             "unmount",
+            "call-log",
             "list",
             "search",
             "watch",

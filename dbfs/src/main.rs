@@ -170,6 +170,7 @@ async fn run(context: &Context, line: CommandLine, hurry: &Shutdown) -> Result<(
         Command::Client(command) => cli::run(context, command).await,
         Command::Mount(args) => mount_command::run_mount(context, args, hurry).await,
         Command::Unmount(args) => run_interruptible(context, grace, mount_command::run_unmount(context, args)).await,
+        Command::CallLog(args) => run_interruptible(context, grace, mount_command::run_call_log(context, args)).await,
         Command::Import(args) => run_interruptible(context, grace, import::run(context, args)).await,
         Command::Supernode(args) => role::run_supernode(context, args).await,
         Command::Chunkserver(args) => role::run_chunkserver(context, args).await,

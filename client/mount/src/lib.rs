@@ -58,6 +58,7 @@ pub use calls::xattrs::XattrMode;
 pub use error::{Errno, Error};
 pub use filesystem::Filesystem;
 pub use fuse::Session;
+pub use fuse::call_log::CallLog;
 pub use kernel::KernelCache;
 pub use locks::held::{Lock, LockKind};
 pub use options::{CACHE_DIRECTORY, Options, RECOVERY_DIRECTORY};

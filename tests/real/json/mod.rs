@@ -238,13 +238,20 @@ impl Contract {
     fn mount(&mut self) {
         if std::fs::File::options().read(true).write(true).open("/dev/fuse").is_err() {
             skip("/dev/fuse is unavailable; run this test as a user who can mount FUSE file systems");
-            return self.succeeded.extend(["mount", "unmount", "lease-list", "lease-break"].map(str::to_owned));
+            return self
+                .succeeded
+                .extend(["mount", "unmount", "call-log", "lease-list", "lease-break"].map(str::to_owned));
         }
         std::fs::create_dir(self.local("MOUNTED")).unwrap();
         let mounted = self.run(&["mount", "/admin/t", "MOUNTED", "--detach"]).ok();
         let id = values(&mounted.out)[0]["id"].as_str().unwrap().to_owned();
+        self.run(&["call-log", "MOUNTED", "on"]);
+        std::fs::metadata(format!("{}/absent", self.local("MOUNTED"))).ok();
         // The output is checked only after the unmount, so that a failed check leaves no mount behind.
-        let rows: [(&str, &[&str]); 5] = [
+        let rows: [(&str, &[&str]); 8] = [
+            ("call-log", &["call-log", "MOUNTED", "off", "-n"]),
+            ("call-log", &["call-log", "MOUNTED", "off"]),
+            ("call-log", &["call-log", "MOUNTED", "show"]),
             ("lease list", &["lease", "list"]),
             ("status", &["status"]),
             ("lease --dry-run", &["lease", "break", "-n", &id]),

@@ -231,6 +231,7 @@ pub(super) const FAILURES: &[(&[&str], &str)] = &[
     (&["check", "TREE", "/admin/none"], "/admin/none"),
     (&["mount", "/admin", "MISSING"], "MISSING"),
     (&["unmount", "TREE"], "TREE"),
+    (&["call-log", "TREE", "on"], "TREE"),
     (&["csi", "restore-keys", "admin"], ""),
     (&["lease", "list", "--profile", "nobody"], ""),
     (&["lease", "break", "--yes", "/admin"], ""),

@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use cli::process::is_locked;
+use common::line_log::rotated_path;
 use mount::{CACHE_DIRECTORY, RECOVERY_DIRECTORY};
-use mount_command::state::RECORD;
+use mount_command::state::{CALL_LOG, RECORD};
 use walkdir::{DirEntry, WalkDir};
 
 /// Keeps each call short.
@@ -26,7 +27,10 @@ pub(super) fn remove_some(state_directory: &Path) {
     for entry in walk(&state_directory.join(CACHE_DIRECTORY)).take(ENTRIES_MAX) {
         std::fs::remove_file(entry.path()).or_else(|_| std::fs::remove_dir(entry.path())).ok();
     }
-    std::fs::remove_file(record).ok();
+    let call_log = state_directory.join(CALL_LOG);
+    for file in [rotated_path(&call_log), call_log, record] {
+        std::fs::remove_file(file).ok();
+    }
     for entry in walk(state_directory).take(ENTRIES_MAX) {
         std::fs::remove_dir(entry.path()).ok();
     }
@@ -48,6 +52,9 @@ mod tests {
         for file in &files {
             std::fs::create_dir_all(file.parent().unwrap()).unwrap();
             std::fs::write(file, "data").unwrap();
+        }
+        for name in [CALL_LOG, "calls.log.old"] {
+            std::fs::write(state.join(name), "calls").unwrap();
         }
         let clean = || {
             remove_some(&state);

@@ -1,4 +1,4 @@
-//! `dbfs mount` and `dbfs unmount`: the process around the crate `mount`.
+//! `dbfs mount`, `dbfs unmount` and `dbfs call-log`: the process around the crate `mount`.
 //!
 //! **Owns**: the mount point, the state directory, the process's metrics, and its start in the background or by
 //! mount(8).
@@ -9,6 +9,7 @@
 //! record of [`state`]. [`fstab`] turns a call from mount(8) into a `dbfs mount` command line.
 
 pub mod args;
+pub mod call_log;
 mod serve;
 pub mod unmount;
 
@@ -42,4 +43,9 @@ pub fn run_mount<'a>(
 /// Runs `dbfs unmount`.
 pub fn run_unmount(context: &Context, args: unmount::Args) -> BoxFuture<'_, Result<(), Failure>> {
     Box::pin(unmount::run(context, args))
+}
+
+/// Runs `dbfs call-log`.
+pub fn run_call_log(context: &Context, args: call_log::Args) -> BoxFuture<'_, Result<(), Failure>> {
+    Box::pin(call_log::run(context, args))
 }

@@ -15,12 +15,14 @@ use cli::process::Identity;
 use cli::{Remote, run_interruptible};
 use common::shutdown::Shutdown;
 use common::task;
+use common::time::Clock;
 use mount::{Filesystem, Options, Owner, OwnerOverride, Report, Session};
 use proto::mounts::v1::{RegisterRequest, Step};
 use serde_json::json;
 use server::seams::Seams;
 
 use super::args::Args;
+use super::call_log::Switch;
 use super::checks::{self, cannot};
 use super::detach::Streams;
 use super::state::{self, Record, RecordFile};
@@ -42,7 +44,7 @@ pub(crate) async fn run(context: &Context, args: Args, hurry: &Shutdown) -> Resu
     };
     // If the mount has started, an error only means that stdout is closed.
     let result = run_interruptible(context, None, starting).await;
-    let Some((mount, session)) = started else { return result };
+    let Some((mut mount, session)) = started else { return result };
     let directory = mount.directory.clone();
     mount.wait_for_end(context, session, hurry).await;
     outcome::check(&directory, &mount.close(context, hurry).await)?;
@@ -68,6 +70,7 @@ struct Mount {
     directory: PathBuf,
     record: Record,
     record_file: RecordFile,
+    switch: Switch,
 }
 
 async fn start(context: &Context, args: &Args) -> Result<(Mount, Session), Failure> {
@@ -78,25 +81,8 @@ async fn start(context: &Context, args: &Args) -> Result<(Mount, Session), Failu
     let log = state_directory.join(LOG);
     let streams = args.detach.then(|| Streams::open(&log)).transpose();
     let streams = streams.map_err(|error| Failure::local("cannot write", &log, &error))?;
-    let defaults = Options::new(remote.path.clone(), directory.clone(), state_directory.clone());
-    let options = Options {
-        exclusive: args.exclusive,
-        write_back: args.write_back,
-        delegations: !args.no_delegations,
-        read_only: args.read_only || defaults.read_only,
-        allow_other: args.allow_other,
-        host: args.supervised_on.clone().unwrap_or_else(|| defaults.host.clone()),
-        owner: Owner { uid: args.uid.unwrap_or(defaults.owner.uid), gid: args.gid.unwrap_or(defaults.owner.gid) },
-        owner_override: OwnerOverride { uid: args.uid, gid: args.gid },
-        umask: args.umask,
-        cache_ttl: args.cache_ttl.get(),
-        outage_timeout: args.outage_timeout.get(),
-        flush_interval: args.flush_interval.get(),
-        memory_bytes_max: args.memory,
-        staging_bytes_max: args.staging_size,
-        cache_bytes_max: args.cache_size.unwrap_or(defaults.cache_bytes_max),
-        ..defaults
-    };
+    let switch = Switch::listen(&state_directory).map_err(|error| cannot("mount at", &directory, error))?;
+    let options = options_from(args, Options::new(remote.path.clone(), directory.clone(), state_directory.clone()));
     let preparing = async {
         let record_file = RecordFile::lock(context, &state_directory).await?;
         let node = format!("{}:{}", options.host, directory.display());
@@ -109,8 +95,13 @@ async fn start(context: &Context, args: &Args) -> Result<(Mount, Session), Failu
     let (record_file, seams, connection) = prepared.ok_or_else(Failure::interrupted)??;
     let login = context.keep_logged_in(&connection);
     let filesystem = Filesystem::attach(connection.client, options.clone()).await?;
-    let record = Record { mount_id: filesystem.id(), process: Identity::own(), ..Record::default() };
-    let mut mount = Mount { filesystem, directory, record, record_file };
+    let record = Record {
+        mount_id: filesystem.id(),
+        process: Identity::own(),
+        call_log: Some(switch.state()),
+        ..Record::default()
+    };
+    let mut mount = Mount { filesystem, directory, record, record_file, switch };
     mount.record_file.write(&mount.record);
     warn_of_unsaved_files(context, &options.recovery_directory);
     let session = match mount.start_session(&seams) {
@@ -138,6 +129,27 @@ async fn start(context: &Context, args: &Args) -> Result<(Mount, Session), Failu
         }
     }
     Ok((mount, session))
+}
+
+fn options_from(args: &Args, defaults: Options) -> Options {
+    Options {
+        exclusive: args.exclusive,
+        write_back: args.write_back,
+        delegations: !args.no_delegations,
+        read_only: args.read_only || defaults.read_only,
+        allow_other: args.allow_other,
+        host: args.supervised_on.clone().unwrap_or_else(|| defaults.host.clone()),
+        owner: Owner { uid: args.uid.unwrap_or(defaults.owner.uid), gid: args.gid.unwrap_or(defaults.owner.gid) },
+        owner_override: OwnerOverride { uid: args.uid, gid: args.gid },
+        umask: args.umask,
+        cache_ttl: args.cache_ttl.get(),
+        outage_timeout: args.outage_timeout.get(),
+        flush_interval: args.flush_interval.get(),
+        memory_bytes_max: args.memory,
+        staging_bytes_max: args.staging_size,
+        cache_bytes_max: args.cache_size.unwrap_or(defaults.cache_bytes_max),
+        ..defaults
+    }
 }
 
 /// Ends the lease, locks and delegations of a process that could not do so itself. If that fails, they expire.
@@ -193,9 +205,23 @@ impl Mount {
         Some(table::find(&self.directory).ok()??.device)
     }
 
+    /// Answers `dbfs call-log` until the session ends.
+    async fn serve_switch(&mut self, session: &mut Session, clock: &Clock) -> std::io::Result<()> {
+        let log = session.call_log();
+        loop {
+            tokio::select! {
+                ended = session.ended() => return ended,
+                () = self.switch.serve_request(&log, clock) => {}
+            }
+            self.record.call_log = Some(self.switch.state());
+            self.record_file.write(&self.record);
+        }
+    }
+
     /// Waits until the directory is unmounted. After a signal, unmounts it.
-    async fn wait_for_end(&self, context: &Context, mut session: Session, hurry: &Shutdown) {
-        let ended = match context.shutdown.guard(session.ended()).await {
+    async fn wait_for_end(&mut self, context: &Context, mut session: Session, hurry: &Shutdown) {
+        let served = context.shutdown.guard(self.serve_switch(&mut session, &context.seams.clock)).await;
+        let ended = match served {
             Some(ended) => ended,
             None => {
                 // After a lazy unmount, another file system may be mounted there.
@@ -209,6 +235,8 @@ impl Mount {
         if let Err(error) = ended {
             tracing::warn!(%error, "the mount did not end cleanly");
         }
+        let log = session.call_log();
+        log.turn_off(&context.seams.clock).await;
     }
 
     /// Sends the last changes. After a second signal, copies them to the recovery directory instead.

@@ -25,6 +25,7 @@ use super::system;
 use super::table::Entry;
 
 pub const RECORD: &str = "dbfs-mount.json";
+pub const CALL_LOG: &str = "calls.log";
 const RECORD_BYTES_MAX: u64 = 64 << 10;
 /// The parent of root's state directories if there is no home directory, as at boot.
 const SYSTEM_DIRECTORY: &str = "/var/lib/dbfs-mounts";
@@ -33,7 +34,7 @@ pub(super) const POLL: Duration = Duration::from_millis(20);
 /// How long a process may take to notice that its directory was unmounted.
 pub(super) const NOTICE_WAIT: Duration = Duration::from_secs(3);
 
-/// What a mount process tells `dbfs unmount` and the next mount.
+/// What a mount process tells `dbfs unmount`, `dbfs call-log` and the next mount.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Record {
@@ -45,6 +46,19 @@ pub(super) struct Record {
     pub(super) is_closing: bool,
     /// Set just before the process exits.
     pub(super) report: Option<Report>,
+    /// `None` if the process does not handle the signals of `dbfs call-log`.
+    pub(super) call_log: Option<CallLogState>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct CallLogState {
+    pub(super) file: String,
+    pub(super) is_on: bool,
+    /// The number of requests that the process has answered.
+    pub(super) requests: u64,
+    /// Why the latest request failed.
+    pub(super) error: Option<String>,
 }
 
 /// An open record.

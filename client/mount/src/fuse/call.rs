@@ -1,15 +1,19 @@
-//! One request of the kernel, and its line in the log of `dbfs mount -vv`.
+//! One request of the kernel, and its line in the logs of `dbfs mount -vv` and `dbfs call-log`.
 //!
-//! While that log is off, a call builds no path, reads no clock and allocates nothing here.
+//! A line never has content, the target of a symbolic link, or the value of an extended attribute. While both logs are
+//! off, a call builds no path, reads no clock and allocates nothing here.
 
 use std::ffi::{OsStr, OsString};
 use std::ops::Range;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use common::time::Instant;
 use fuser::{INodeNo, Request};
 use tracing::Level;
 
+use super::call_log::{CallFile, CallLog};
+use super::caller::{Process, process_of};
 use crate::error::{Error, Result};
 use crate::filesystem::Filesystem;
 use crate::state::node::NodeId;
@@ -22,9 +26,13 @@ pub(super) struct Call {
     record: Option<Box<Record>>,
 }
 
-/// Paths are resolved when the call begins, because it may move or evict its node.
+/// Paths and the process are resolved when the call begins, because it may move or evict its node, or outlast its
+/// caller.
 struct Record {
     filesystem: Filesystem,
+    file: Option<Arc<CallFile>>,
+    user: Option<u32>,
+    process: Option<Process>,
     begun: Instant,
     operation: &'static str,
     node: INodeNo,
@@ -35,10 +43,20 @@ struct Record {
 }
 
 impl Call {
-    pub(super) fn begin(filesystem: &Filesystem, request: &Request, operation: &'static str, node: INodeNo) -> Self {
-        let record = tracing::enabled!(Level::DEBUG).then(|| {
+    pub(super) fn begin(
+        filesystem: &Filesystem,
+        log: &CallLog,
+        request: &Request,
+        operation: &'static str,
+        node: INodeNo,
+    ) -> Self {
+        let file = log.file();
+        let record = (file.is_some() || tracing::enabled!(Level::DEBUG)).then(|| {
             Box::new(Record {
                 filesystem: filesystem.clone(),
+                file,
+                user: request.uid(),
+                process: process_of(request.pid()),
                 begun: filesystem.context.now(),
                 operation,
                 node,
@@ -75,7 +93,7 @@ impl Call {
         self
     }
 
-    /// Logs `outcome`, and passes it to `reply`. The line is therefore written by the time the program continues.
+    /// Logs `outcome`, and passes it to `reply`. The line is therefore written or queued before the program continues.
     pub(super) fn finish<T>(self, outcome: Result<T>, reply: impl FnOnce(Result<T>)) {
         if let Some(record) = self.record {
             record.log(self.thread, outcome.as_ref().err());
@@ -87,19 +105,39 @@ impl Call {
 impl Record {
     /// The `Debug` form of a name is quoted, and escapes control characters and bytes that are not UTF-8.
     fn log(&self, thread: u32, error: Option<&Error>) {
+        let context = &self.filesystem.context;
+        let result = error.map_or_else(|| "ok".to_owned(), Error::errno_name);
+        let duration = format!("{:.3}ms", context.now().since(self.begun).as_secs_f64() * 1000.0);
         tracing::debug!(
             path = ?self.path,
             to = self.destination.as_ref().map(tracing::field::debug),
             attribute = self.attribute.as_ref().map(tracing::field::debug),
             range = self.range.as_ref().map(tracing::field::debug),
-            result = %error.map_or_else(|| "ok".to_owned(), Error::errno_name),
+            %result,
             reason = error.map(Error::reason),
-            duration = %format_args!("{:.3}ms", self.filesystem.context.now().since(self.begun).as_secs_f64() * 1000.0),
+            %duration,
+            uid = self.user,
+            pid = self.process.as_ref().map(|process| process.id),
+            process = self.process.as_ref().map(|process| process.name.as_str()),
             thread,
             node = self.node.0,
             "{}",
             self.operation
         );
+        let Some(file) = &self.file else { return };
+        let fields = [
+            Some(format!("{} path={:?}", self.operation, self.path)),
+            self.destination.as_ref().map(|path| format!("to={path:?}")),
+            self.attribute.as_ref().map(|name| format!("attribute={name:?}")),
+            self.range.as_ref().map(|range| format!("range={range:?}")),
+            Some(format!("result={result}")),
+            error.map(|error| format!("reason={:?}", error.reason())),
+            Some(format!("duration={duration}")),
+            self.user.map(|user| format!("uid={user}")),
+            self.process.as_ref().map(|process| format!("pid={} process={:?}", process.id, process.name)),
+            Some(format!("thread={thread} node={}", self.node.0)),
+        ];
+        file.append(context.clock.wall(), &Vec::from_iter(fields.into_iter().flatten()).join(" "));
     }
 }
 

@@ -1,6 +1,6 @@
 //! Reads from `/proc` what FUSE does not say about a caller: whether a `close` is its last one, which signal has
-//! interrupted it, and which groups and session it has. A caller outside the mount's PID namespace has the thread id
-//! 0, which `/proc` does not have.
+//! interrupted it, and which process, groups and session it has. A caller outside the mount's PID namespace has the
+//! thread id 0, which `/proc` does not have.
 
 use std::io;
 
@@ -13,6 +13,20 @@ pub(super) fn session_of(thread: u32) -> SessionId {
     let thread = i32::try_from(thread).ok().filter(|thread| *thread != 0);
     let session = thread.and_then(|thread| getsid(Some(Pid::from_raw(thread))).ok());
     session.map_or_else(SessionId::default, |session| SessionId::new(session.as_raw().cast_unsigned()))
+}
+
+pub(super) struct Process {
+    pub(super) id: u32,
+    /// The name of the calling thread, which is that of the program unless the thread has changed it.
+    pub(super) name: String,
+}
+
+/// `None` if the thread is not visible, or has ended.
+pub(super) fn process_of(thread: u32) -> Option<Process> {
+    let status = std::fs::read(format!("/proc/{thread}/status")).ok()?;
+    let status = String::from_utf8_lossy(&status);
+    let field = |name: &str| status.lines().find_map(|line| line.strip_prefix(name));
+    Some(Process { id: field("Tgid:\t")?.parse().ok()?, name: field("Name:\t")?.to_owned() })
 }
 
 /// Whether one of `signals` is pending for the thread or its process; `None` if the thread is not visible.

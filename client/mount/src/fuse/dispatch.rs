@@ -16,6 +16,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::call::Call;
+use super::call_log::CallLog;
 use super::caller::{has_pending_signal, session_of};
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
@@ -55,6 +56,7 @@ impl Patience {
 pub(super) struct Dispatcher {
     pub(super) filesystem: Filesystem,
     pub(super) runtime: Handle,
+    pub(super) call_log: CallLog,
     /// Whether the kernel can map a file through a handle that bypasses its cache (Linux 6.6).
     pub(super) maps_direct_handles: bool,
     /// The calls that have become tasks, by request id. Dropping the sender interrupts the call.
@@ -63,7 +65,13 @@ pub(super) struct Dispatcher {
 
 impl Dispatcher {
     pub(super) fn new(filesystem: Filesystem) -> Self {
-        Self { filesystem, runtime: Handle::current(), maps_direct_handles: false, waiting: Arc::default() }
+        Self {
+            filesystem,
+            runtime: Handle::current(),
+            call_log: CallLog::default(),
+            maps_direct_handles: false,
+            waiting: Arc::default(),
+        }
     }
 
     /// Runs `work`, and passes its outcome to `reply`.

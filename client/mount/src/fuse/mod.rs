@@ -3,6 +3,7 @@
 //! `requests.rs` translates each request, `dispatch.rs` runs it, `call.rs` logs it, and `replies.rs` answers it.
 
 mod call;
+pub(crate) mod call_log;
 mod caller;
 mod convert;
 mod dispatch;
@@ -22,6 +23,7 @@ use tokio::sync::oneshot;
 use crate::filesystem::Filesystem;
 use crate::kernel::KernelCache;
 use crate::state::node::{EntryName, NodeId};
+use call_log::CallLog;
 use dispatch::Dispatcher;
 
 /// A file system that the kernel has mounted.
@@ -29,6 +31,7 @@ pub struct Session {
     unmounter: fuser::SessionUnmounter,
     /// `None` once the session has ended.
     ended: Option<oneshot::Receiver<io::Result<()>>>,
+    call_log: CallLog,
 }
 
 impl Session {
@@ -51,12 +54,19 @@ impl Session {
             MountOption::NoSuid,
             if options.read_only { MountOption::RO } else { MountOption::RW },
         ];
-        let mut session = fuser::Session::new(Dispatcher::new(filesystem.clone()), &options.directory, &config)?;
+        let dispatcher = Dispatcher::new(filesystem.clone());
+        let call_log = dispatcher.call_log.clone();
+        let mut session = fuser::Session::new(dispatcher, &options.directory, &config)?;
         filesystem.set_kernel(Arc::new(session.notifier()));
         let unmounter = session.unmount_callable();
         let (sender, ended) = oneshot::channel();
         std::thread::Builder::new().name("fuse".to_owned()).spawn(move || sender.send(session.run()))?;
-        Ok(Self { unmounter, ended: Some(ended) })
+        Ok(Self { unmounter, ended: Some(ended), call_log })
+    }
+
+    /// The switch of this session's log of calls.
+    pub fn call_log(&self) -> CallLog {
+        self.call_log.clone()
     }
 
     /// Waits until the directory is unmounted and no longer in use. Cancel-safe.

@@ -54,7 +54,7 @@ struct AclChange {
 
 impl Dispatcher {
     fn begin(&self, request: &Request, operation: &'static str, node: INodeNo) -> Call {
-        Call::begin(&self.filesystem, request, operation, node)
+        Call::begin(&self.filesystem, &self.call_log, request, operation, node)
     }
 
     /// Runs a call that changes something and has no result.

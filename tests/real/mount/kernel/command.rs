@@ -22,6 +22,7 @@ fn mounts_work_with_the_other_commands() {
     [one, other].into_iter().for_each(|mount| mount.unmount(&installation));
     check_detached_mounts(&installation);
     check_log_of_calls(&installation);
+    check_switched_log_of_calls(&installation);
     check_environment_file(&installation);
 }
 
@@ -118,6 +119,37 @@ fn check_log_of_calls(installation: &Installation) {
         assert!(log.contains(expected), "{expected} is not in:\n{log}");
     }
     assert!(!log.contains("/admin/quiet"), "{log}");
+}
+
+fn check_switched_log_of_calls(installation: &Installation) {
+    let _point = MountPoint::new(installation, "switched");
+    let script = r#"
+        dbfs mount /admin switched --detach --state-dir switched-state
+        dbfs call-log switched on -n
+        [[ $(dbfs call-log switched) == *"is off"* ]]
+        mkdir switched/before switched-state/calls.log
+        if dbfs call-log switched on; then exit 1; fi
+        rmdir switched-state/calls.log
+        dbfs call-log switched on
+        dbfs call-log switched on
+        if mkdir switched/$'during\e\xff'; then exit 1; fi
+        touch switched/noted
+        python3 -c 'import os; os.setxattr("switched/noted", "user.note", b"sesame")'
+        dbfs call-log switched off
+        mkdir switched/after
+        [[ $(stat -c %a switched-state/calls.log) == 600 ]]
+        dbfs call-log switched show >shown
+        dbfs unmount switched"#;
+    run(installation, script);
+    let log = std::fs::read_to_string(installation.scratch().join("shown")).unwrap();
+    let user = format!(" uid={} pid=", rustix::process::geteuid().as_raw());
+    let parts =
+        [r#" mkdir path="/admin/during\u{1b}\xFF" result="#, " duration=", user.as_str(), r#" process="mkdir" "#];
+    assert_eq!(log.lines().filter(|line| parts.iter().all(|part| line.contains(part))).count(), 1, "{log}");
+    assert!(log.contains(r#" setxattr path="/admin/noted" attribute="user.note" result=ok "#), "{log}");
+    for absent in ["sesame", "/admin/after", r#" mkdir path="/admin/before""#] {
+        assert!(!log.contains(absent), "{absent} is in:\n{log}");
+    }
 }
 
 fn check_detached_mounts(installation: &Installation) {
