@@ -46,9 +46,10 @@ pub enum Error {
     /// The file is not valid YAML for this configuration.
     #[error("{path} is not a valid configuration: {reason}")]
     Parse { path: PathBuf, reason: String },
-    /// An override names an unknown key, or its value is not valid for the key.
-    #[error("cannot set '{key}' to '{value}': {reason}")]
-    Override { key: String, value: String, reason: String },
+    /// An override names an unknown key, or its value is not valid for the key. The value is left out, because it may
+    /// be a secret under a misspelled key.
+    #[error("cannot set '{key}': {reason}")]
+    Override { key: String, reason: String },
 }
 
 /// Reads `file` as a `T`. Missing keys keep their defaults.
@@ -114,14 +115,20 @@ pub fn overrides_in(environment: impl IntoIterator<Item = (String, String)>) -> 
 pub fn apply<T: Serialize + DeserializeOwned>(config: T, overrides: &[(String, String)]) -> Result<T, Error> {
     let mut current = config;
     for (key, value) in overrides {
-        let fail = |reason: String| Error::Override { key: key.clone(), value: value.clone(), reason };
+        let fail = |reason: String| Error::Override { key: key.clone(), reason };
         let mut tree = serde_json::to_value(&current).map_err(|error| fail(error.to_string()))?;
         let slot = key
             .split('.')
             .try_fold(&mut tree, |node, part| node.get_mut(part))
             .ok_or_else(|| fail("there is no such key".to_owned()))?;
+        let has_parts = slot.is_array() || slot.is_object();
         *slot = parse_override_value(slot, value);
-        current = serde_json::from_value(tree).map_err(|error| fail(error.to_string()))?;
+        // The deserializer's error would quote the text, such as a command with a secret argument.
+        let is_misplaced_text = has_parts && slot.is_string();
+        current = serde_json::from_value(tree).map_err(|error| match is_misplaced_text {
+            true => fail(r#"a list or a section must be written as JSON, such as ["a", "b"]"#.to_owned()),
+            false => fail(error.to_string()),
+        })?;
     }
     Ok(current)
 }
@@ -205,6 +212,14 @@ mod tests {
         assert_eq!(parse::<Outer>("\n# nothing\n"), Ok(Outer::default()));
         let missing = apply(Outer::default(), &[("store.color".to_owned(), "red".to_owned())]).unwrap_err();
         assert!(missing.to_string().contains("no such key"), "{missing}");
+    }
+
+    #[test]
+    fn refused_override_does_not_quote_a_text_that_may_be_a_secret() {
+        for key in ["lisen", "store.peers", "store"] {
+            let message = apply(Outer::default(), &[(key.to_owned(), "sesame".to_owned())]).unwrap_err().to_string();
+            assert!(message.contains(key) && !message.contains("sesame"), "{message}");
+        }
     }
 
     #[test]

@@ -42,8 +42,7 @@ fn users_can_access_only_their_own_files() {
     assert_eq!(ran.code, 4, "{}", ran.err);
 }
 
-/// A supernode logs user names, and a chunkserver logs its node name. A newline in such a name must not start a new log
-/// line.
+/// A chunkserver logs its node name. A newline in that name, or in a user's, must not start a new log line.
 #[test]
 fn newline_in_a_name_cannot_forge_a_log_line() {
     const NAME: &str = "eve\n2026-01-01T00:00:00Z ERROR forged";
@@ -53,14 +52,8 @@ fn newline_in_a_name_cannot_forge_a_log_line() {
     let mut anonymous = installation.command();
     anonymous.env("DBFS_USER", NAME).env("DBFS_PASSWORD", "not the password");
     assert_eq!(Ran::of(anonymous.arg("whoami")).code, 4);
-    for process in &installation.processes {
-        let lines = until("the name to be logged", || {
-            let log = std::fs::read_to_string(&process.log).ok()?;
-            let lines: Vec<_> = log.lines().filter(|line| line.contains("forged")).map(str::to_owned).collect();
-            (!lines.is_empty()).then_some(lines)
-        });
-        assert!(lines.iter().all(|line| line.contains("eve")), "{lines:?}");
-    }
+    let logged = until("the name to be logged", || Some(installation.logs()).filter(|log| log.contains("forged")));
+    assert!(logged.lines().all(|line| !line.contains("forged") || line.contains("eve")), "{logged}");
 }
 
 fn check_wrong_passwords(installation: &Installation, supernode: &str, ca: &str) {
@@ -76,5 +69,6 @@ fn check_wrong_passwords(installation: &Installation, supernode: &str, ca: &str)
     let first = |ran: &Ran| ran.err.lines().next().unwrap_or_default().to_owned();
     assert_eq!(first(&known).replace("ann", "x"), first(&unknown).replace("zoe", "x"));
     let logged = installation.logs();
-    assert!(logged.lines().any(|line| line.contains("login refused") && line.contains("zoe")));
+    assert!(logged.lines().any(|line| line.contains("login refused") && line.contains("ann")));
+    assert!(!logged.contains("\"zoe\""), "an unknown name may be a password");
 }

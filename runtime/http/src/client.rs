@@ -52,6 +52,12 @@ impl Client {
         Ok(Self { pool, proxy_authorization })
     }
 
+    /// The credentials that [`Client::send`] adds for a proxy, in Base64. Empty if there are none.
+    pub fn proxy_credentials(&self) -> &str {
+        let header = self.proxy_authorization.as_ref().and_then(|value| value.to_str().ok());
+        header.unwrap_or_default().trim_start_matches("Basic ")
+    }
+
     /// The caller limits the wait for the reply, and checks the URL with [`crate::has_metadata_address`].
     pub fn send(&self, mut request: Request<RequestBody>) -> ResponseFuture {
         let headers = request.headers_mut();

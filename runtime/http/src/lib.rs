@@ -7,6 +7,7 @@
 //! Read `client.rs` first, then [`web`].
 
 mod address;
+mod echo;
 mod error;
 mod proxy;
 
@@ -18,6 +19,7 @@ pub mod web;
 
 pub use address::has_metadata_address;
 pub use client::{Client, RequestBody, Settings};
+pub use echo::hide_secrets;
 pub use error::{Error, causes, printable, root_cause};
 pub use proxy::{Proxy, Variables};
 

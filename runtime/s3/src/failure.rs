@@ -6,6 +6,7 @@ use http_client::{causes, printable, root_cause};
 use hyper::{HeaderMap, StatusCode, header};
 use rustls::CertificateError;
 use serde::Deserialize;
+use url::Url;
 
 use crate::Error;
 
@@ -105,8 +106,7 @@ impl Failure {
         if status.is_redirection() {
             let target = header(header::LOCATION.as_str()).or(Some(endpoint.as_str()).filter(|it| !it.is_empty()));
             let region = header("x-amz-bucket-region").map(|region| format!(" in region {region}")).unwrap_or_default();
-            // The query of a URL may contain a signature.
-            let target = target.and_then(|url| url.split('?').next()).unwrap_or("another endpoint");
+            let target = target.and_then(server_of).unwrap_or_else(|| "another endpoint".to_owned());
             let reason = format!("the server redirects to {target}{region}");
             return Self { reply, ..Self::new(Cause::Setting(CHECK_REDIRECT), &reason) };
         }
@@ -141,5 +141,31 @@ impl Failure {
             Cause::NotFound | Cause::Unsupported | Cause::Other => CHECK_BUCKET,
         };
         Error::Misconfigured { reason, hint }
+    }
+}
+
+/// The scheme, host and port of a URL or endpoint. Any other part may contain a password, a token or a signature.
+fn server_of(target: &str) -> Option<String> {
+    if target.contains("://") {
+        return Some(Url::parse(target).ok()?.origin().ascii_serialization());
+    }
+    let is_host = target.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.:".contains(&byte));
+    is_host.then(|| target.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_server_of_a_redirect_is_named() {
+        for (target, expected) in [
+            ("https://ann:secret@s3.example:9000/secret?secret#secret", Some("https://s3.example:9000")),
+            ("b.s3.example", Some("b.s3.example")),
+            ("/login/secret", None),
+            ("login/secret", None),
+        ] {
+            assert_eq!(server_of(target).as_deref(), expected, "{target}");
+        }
     }
 }

@@ -41,6 +41,8 @@ pub(crate) struct State {
     pub(crate) class: &'static str,
     pub(crate) is_restored: bool,
     pub(crate) redirect: Option<String>,
+    /// Refuses every request with a page that quotes its `Authorization`, as some proxies do.
+    pub(crate) quotes_requests: bool,
     /// The number of requests that are still to be throttled.
     pub(crate) throttled: u32,
     /// Receiving an upload advances this time, at this many bytes per second. At 0, the upload stalls.
@@ -145,6 +147,9 @@ impl State {
         let (prefix, ok) = (get("prefix").unwrap_or(""), Builder::new());
         if let Some(target) = &self.redirect {
             return reply(ok.status(307).header("location", target), "");
+        }
+        if self.quotes_requests {
+            return reply(ok.status(400), header("authorization").unwrap().to_owned());
         }
         if self.throttled > 0 {
             self.throttled -= 1;

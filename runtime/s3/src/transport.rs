@@ -13,9 +13,9 @@ use bytes::Bytes;
 use common::time::{Clock, Instant};
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt, Empty, StreamBody};
-use http_client::{Client, Proxy, RequestBody, Settings};
+use http_client::{Client, Proxy, RequestBody, Settings, hide_secrets};
 use hyper::body::{Frame, Incoming};
-use hyper::header::{CONTENT_LENGTH, HeaderValue};
+use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HeaderValue};
 use hyper::{Method, Response};
 use md5::{Digest, Md5};
 use object_store::ClientOptions;
@@ -148,6 +148,7 @@ impl Transport {
             .signer
             .sign(&mut request, Clock::real().wall())
             .map_err(|error| Failure::new(Cause::Other, &error.to_string()))?;
+        let authorization = request.headers().get(AUTHORIZATION).cloned();
         let reply = self.0.client.send(request.map(|_| body)).await.map_err(|error| Failure::of(&error))?;
         if reply.headers().get("x-amz-version-id").is_some_and(|id| id != "null") {
             self.0.has_seen_versions.store(true, Ordering::Relaxed);
@@ -156,7 +157,16 @@ impl Transport {
             return Ok(reply);
         }
         let (head, body) = reply.into_parts();
-        Err(Failure::of_reply(head.status, &head.headers, &self.read_reply(body).await.unwrap_or_default()))
+        let body = self.read_reply(body).await.unwrap_or_default();
+        let text = self.hide_credentials(&String::from_utf8_lossy(&body), authorization.as_ref());
+        Err(Failure::of_reply(head.status, &head.headers, text.as_bytes()))
+    }
+
+    /// `text` is the reply to the request that had the header `authorization`.
+    fn hide_credentials(&self, text: &str, authorization: Option<&HeaderValue>) -> String {
+        let signature = authorization.and_then(|value| value.to_str().ok()?.rsplit('=').next()).unwrap_or_default();
+        let token = self.0.signer.session_token.as_deref().unwrap_or_default();
+        hide_secrets(text, &[signature, token, self.0.client.proxy_credentials()])
     }
 
     /// A body that updates `progress` whenever the connection takes a piece.

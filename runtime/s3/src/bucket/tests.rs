@@ -79,10 +79,18 @@ async fn brief_throttling_is_retried() {
 }
 
 #[tokio::test]
+async fn error_page_that_quotes_the_request_reveals_no_signature() {
+    let server = FakeS3::start().await;
+    server.state().quotes_requests = true;
+    let error = server.bucket().put("1", Vec::new()).await.unwrap_err();
+    assert!(error.to_string().ends_with("Signature=(hidden)"), "{error}");
+}
+
+#[tokio::test]
 async fn redirect_is_reported_with_its_target_and_not_followed() {
     let (server, other) = (FakeS3::start().await, FakeS3::start().await);
-    let (bucket, target) = (server.bucket(), format!("http://127.0.0.1:{}/bucket", other.port));
-    server.state().redirect = Some(format!("{target}?signature=secret"));
+    let (bucket, target) = (server.bucket(), format!("http://127.0.0.1:{}", other.port));
+    server.state().redirect = Some(format!("{target}/bucket?signature=secret"));
     for outcome in [
         bucket.probe().await,
         bucket.put("1", Vec::new()).await,

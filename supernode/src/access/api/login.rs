@@ -46,8 +46,7 @@ pub(crate) async fn handle(call: Call, request: wire::LoginRequest) -> Result<wi
             "the first administrator has not been created yet",
         ));
     }
-    // An unknown name is not written to the audit log, because it may be a password that was typed into the wrong
-    // prompt.
+    // An unknown name is not written to any log, because it may be a password that was typed into the wrong prompt.
     let known_name = found.as_ref().map(|user| user.name.clone()).unwrap_or_default();
     call.trail.identify(&known_name, None);
     let known = found.as_ref().map(|user| user.password_hash.clone());
@@ -68,7 +67,7 @@ pub(crate) async fn handle(call: Call, request: wire::LoginRequest) -> Result<wi
     let Some(user) = found.filter(|user: &User| right && user.enabled) else {
         guess.record_failure();
         context.metrics.logins.with_label_values(&["wrong"]).inc();
-        tracing::warn!(user = name, from = call.peer_address(), "login refused: wrong user name or password");
+        tracing::warn!(user = known_name, from = call.peer_address(), "login refused: wrong user name or password");
         return Err(RpcError::new(Kind::Denied, ErrorCode::Login, "the user name or the password is wrong"));
     };
     guess.record_success();

@@ -22,6 +22,8 @@ use crate::context::identity::limits::Limits;
 use crate::context::identity::reply::{self, Fault};
 use crate::core::id_token::{self, Key, text};
 
+/// The fields of a form that are credentials, in addition to the client secret.
+const SECRET_FIELDS: [&str; 3] = ["code", "device_code", "code_verifier"];
 /// A key that the provider has withdrawn is trusted for at most this long.
 const CACHE_AGE_MAX: Duration = Duration::from_secs(300);
 /// The shortest time between two discoveries.
@@ -212,12 +214,16 @@ impl Discovery {
                 None
             }
         };
+        let secrets = fields.iter().filter(|(name, _)| SECRET_FIELDS.contains(name)).map(|(_, value)| *value);
+        let secrets = Vec::from_iter(secrets.chain([self.client_secret.as_str()]));
         let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
-        self.send(url, authorization.as_deref(), Some(form)).await
+        self.send(url, authorization.as_deref(), Some(form)).await.map_err(|fault| fault.without_secrets(&secrets))
     }
 
     async fn send(&self, url: &Url, authorization: Option<&str>, form: Option<String>) -> Result<Value, Fault> {
-        reply::parse(&self.web.send(url, authorization, form).await.map_err(Fault::Unreachable)?)
+        let reply = self.web.send(url, authorization, form).await.map_err(Fault::Unreachable)?;
+        let credentials = authorization.and_then(|value| value.rsplit(' ').next()).unwrap_or_default();
+        reply::parse(&reply).map_err(|fault| fault.without_secrets(&[credentials]))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Classifies a reply of the identity provider. An OAuth error counts more than the status, in which providers differ.
 
+use http_client::hide_secrets;
 use http_client::web::WebReply;
 use serde_json::Value;
 
@@ -36,6 +37,14 @@ impl Fault {
     pub(crate) fn is_rate_limit(&self) -> bool {
         self.code() == "slow_down"
             || matches!(self, Self::OAuth { status: 429, .. } | Self::Unexpected { status: 429, .. })
+    }
+
+    /// A provider may quote the code, token or client secret that it refuses.
+    pub(super) fn without_secrets(mut self, secrets: &[&str]) -> Self {
+        if let Self::OAuth { description, .. } | Self::Unexpected { description, .. } = &mut self {
+            *description = hide_secrets(description, secrets);
+        }
+        self
     }
 
     /// Whether the provider may expect the client's credentials in another place.
@@ -84,6 +93,13 @@ mod tests {
             assert_eq!(fault(status, body).is_temporary(), is_temporary, "{status} {body}");
             assert_eq!(fault(status, body).is_rate_limit(), status == 429, "{status} {body}");
         }
+    }
+
+    #[test]
+    fn description_loses_the_secrets_of_the_request() {
+        let quoting = fault(401, r#"{"error": "invalid_token", "error_description": "Invalid token: 2YotnFZFEjr1"}"#);
+        let hidden = fault(401, r#"{"error": "invalid_token", "error_description": "Invalid token: (hidden)"}"#);
+        assert_eq!(quoting.without_secrets(&["2YotnFZFEjr1"]), hidden);
     }
 
     #[test]
