@@ -38,6 +38,17 @@ pub struct DeleteGroupRequest {
     pub name: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HandOverUserRequest {
+    /// A user, a removed user, or `(removed)` for all removed users who have no heir.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub heir: ::prost::alloc::string::String,
+    /// Only checks the request.
+    #[prost(bool, tag = "3")]
+    pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeMembersRequest {
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
@@ -591,6 +602,7 @@ crate::control::unary_service! {
     create_bucket "/dbfs.access.v1.Access/CreateBucket" (crate::access::v1::CreateBucketRequest) -> crate::names::v1::Bucket, is_idempotent: false;
     delete_bucket "/dbfs.access.v1.Access/DeleteBucket" (crate::access::v1::DeleteBucketRequest) -> crate::access::v1::Changed, is_idempotent: false;
     remove_user "/dbfs.access.v1.Access/RemoveUser" (crate::access::v1::RemoveUserRequest) -> crate::access::v1::Changed, is_idempotent: false;
+    hand_over_user "/dbfs.access.v1.Access/HandOverUser" (crate::access::v1::HandOverUserRequest) -> crate::access::v1::Changed, is_idempotent: false;
     create_group "/dbfs.access.v1.Access/CreateGroup" (crate::access::v1::CreateGroupRequest) -> crate::access::v1::Changed, is_idempotent: false;
     delete_group "/dbfs.access.v1.Access/DeleteGroup" (crate::access::v1::DeleteGroupRequest) -> crate::access::v1::Changed, is_idempotent: false;
     change_members "/dbfs.access.v1.Access/ChangeMembers" (crate::access::v1::ChangeMembersRequest) -> crate::access::v1::Changed, is_idempotent: false;

@@ -980,7 +980,7 @@ pub struct ChangeAccess {
     pub wall_millis: u64,
     #[prost(
         oneof = "change_access::Change",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 130, 231, 232, 233, 234"
+        tags = "10, 11, 12, 13, 460, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 130, 231, 232, 233, 234"
     )]
     pub change: ::core::option::Option<change_access::Change>,
 }
@@ -996,6 +996,9 @@ pub mod change_access {
         DeleteBucket(::prost::alloc::string::String),
         #[prost(string, tag = "13")]
         RemoveUser(::prost::alloc::string::String),
+        /// Since feature level 22.
+        #[prost(message, tag = "460")]
+        HandOverUser(super::HandOverUser),
         #[prost(string, tag = "14")]
         CreateGroup(::prost::alloc::string::String),
         #[prost(string, tag = "15")]
@@ -1138,6 +1141,13 @@ pub struct SizeLimit {
 pub struct Extensions {
     #[prost(string, repeated, tag = "1")]
     pub extensions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HandOverUser {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub heir: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeMembers {
