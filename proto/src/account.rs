@@ -17,6 +17,11 @@ pub const REMOVED_NAME: &str = "(removed)";
 /// Precedes the OAuth state of a single sign-on that a command has begun. The gateway then shows a login code.
 pub const COMMAND_STATE_PREFIX: &str = "cli.";
 
+/// The name of the group in `owner`, if that has the form `group:NAME`. No user name contains a colon.
+pub fn owning_group(owner: &str) -> Option<&str> {
+    owner.strip_prefix("group:")
+}
+
 /// Checks whether `name` is a valid user name.
 ///
 /// # Errors

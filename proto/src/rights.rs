@@ -5,7 +5,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// Buckets that one user may own.
+/// Buckets that one user or group may own.
 pub const BUCKETS_PER_USER_MAX: u64 = 100;
 /// Groups in an installation.
 pub const GROUPS_MAX: u64 = 10_000;
@@ -44,6 +44,8 @@ impl Rights {
     pub const ALL: Self = Self(31);
     /// The rights that can be granted to everyone.
     pub const PUBLIC: Self = Self::LIST.union(Self::READ);
+    /// The rights of a group's members in the buckets that the group owns.
+    pub const OF_MEMBERS: Self = Self::ALL.without(Self::MANAGE);
 
     /// Decodes the wire form. Returns `None` if an unknown bit is set.
     pub const fn from_bits(bits: u32) -> Option<Self> {

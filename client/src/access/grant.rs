@@ -108,6 +108,8 @@ pub struct Explanation {
     pub admin: bool,
     /// Whether the user owns the bucket, and so has all rights.
     pub owner: bool,
+    /// The group that owns the bucket, if the user is a member, and so has all rights except `manage`. Otherwise null.
+    pub owning_group: Option<String>,
     /// Whether the user is disabled, and so has no rights.
     pub disabled: bool,
     /// The grants that the user holds, directly or through a group, and those to everyone, at or above the path.
@@ -221,14 +223,18 @@ impl Grants<'_> {
     pub async fn explain_rights(self, path: &RemotePath, user: Option<&str>) -> Result<Explanation, Error> {
         let request = wire::ExplainRequest { path: path.to_string(), user: user.unwrap_or_default().to_owned() };
         let reply = self.0.read("explain rights", request).await?;
+        let owning_group = Some(reply.owning_group).filter(|name| !name.is_empty());
+        // The first grant repeats the membership for clients of release 0.4.0.
+        let grants = reply.grants.into_iter().skip(usize::from(owning_group.is_some())).collect();
         Ok(Explanation {
             path: path.clone(),
             user: reply.user,
             rights: Rights::from_known_bits(reply.rights),
             admin: reply.admin,
             owner: reply.owner,
+            owning_group,
             disabled: reply.disabled,
-            grants: parse_grants(reply.grants)?,
+            grants: parse_grants(grants)?,
             key: reply.key.map(AccessKey::try_from).transpose()?,
         })
     }

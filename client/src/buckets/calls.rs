@@ -68,7 +68,8 @@ impl<'a> Buckets<'a> {
         self.configure(name, &change, ConfigureMode::Change).await
     }
 
-    /// Deletes a bucket and its grants. The caller must be its owner or an admin.
+    /// Deletes a bucket and its grants. The caller must be its owner, an admin, or a member of the owning group who has
+    /// the right `manage`.
     ///
     /// # Errors
     /// `Denied`, `NotFound`, `Conflict` if the bucket has files, trash or snapshots, `Busy` while an emptied trash is

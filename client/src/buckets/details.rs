@@ -53,7 +53,7 @@ details! {
     |bucket, usage|
     /// The bucket's name, which is the first component of every path in it.
     name: String = bucket.name;
-    /// The user against whose quota the bucket's content counts.
+    /// The user against whose quota the bucket's content counts, or `group:NAME`.
     owner: String = owner.unwrap_or_default(), from owner;
     /// The replication factor for new uploads.
     copies: u32 = copies.unwrap_or_default(), from copies;

@@ -58,7 +58,7 @@ macro_rules! request_bodies {
 }
 
 request_bodies! {
-    /// A new bucket belongs to the caller by default.
+    /// A user, or `group:NAME`. A new bucket belongs to the caller by default.
     owner: Option<String> => owner: parse_user(owner.as_deref())?.map(str::to_owned);
     /// The owner's quota applies too.
     #[serde(default, deserialize_with = "nullable")]

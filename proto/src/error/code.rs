@@ -124,6 +124,7 @@ error_codes! {
     GroupExists = "E_GROUP_EXISTS",
     GroupName = "E_GROUP_NAME",
     GroupNotFound = "E_GROUP_NOT_FOUND",
+    GroupOwnsBuckets = "E_GROUP_OWNS_BUCKETS",
     Host = "E_HOST",
     Identity = "E_IDENTITY",
     Idle = "E_IDLE",

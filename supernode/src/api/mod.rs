@@ -28,6 +28,7 @@ use std::sync::Arc;
 
 use prost::bytes::Bytes;
 use proto::access::v1::access_server::{Access, AccessServer};
+use proto::account::owning_group;
 use proto::audit::v1::audit_server::{Audit, AuditServer};
 use proto::backup::v1::backups_server::{Backups, BackupsServer};
 use proto::buckets::v1::buckets_server::{Buckets, BucketsServer};
@@ -359,7 +360,8 @@ calls! { Mounts in mounts {
 
 calls! { Stores in kv {
     create_store(CreateStoreRequest) = stores::api::change::create in changes,
-        audit "kv.create", public_read No, secrets [], retry replayed;
+        audit "kv.create", public_read No, secrets [], retry replayed,
+        needs GROUP_OWNERS for "stores of groups" if |request| owning_group(&request.owner).is_some();
     update_store(UpdateStoreRequest) = stores::api::change::update in changes,
         audit "kv.set", public_read No, secrets [], retry replayed;
     drop_store(DropStoreRequest) = stores::api::change::delete in changes,
@@ -403,7 +405,8 @@ calls! { Buckets in buckets {
     configure_bucket(ConfigureBucketRequest) = buckets::api::configure::handle in changes,
         audit "bucket.set", public_read No, secrets [], retry replayed unless dry_run,
         needs LATEST for "these settings of a bucket"
-            if |request| catalog::level_of(request.config.as_ref()) > levels::PREVIOUS_LEVEL;
+            if |request| catalog::level_of(request.config.as_ref()) > levels::PREVIOUS_LEVEL
+                || request.config.as_ref().is_some_and(|config| owning_group(config.owner()).is_some());
     list_snapshots(ListSnapshotsRequest) = snapshots::api::list in clients,
         audit "snapshot.list", public_read No, secrets [];
     change_snapshot(ChangeSnapshotRequest) = snapshots::api::change in changes,

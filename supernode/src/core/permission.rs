@@ -69,7 +69,8 @@ impl Caller {
 pub(crate) struct Rules {
     /// The owner of the bucket; `None` for `/` and for a bucket that does not exist.
     pub(crate) owner: Option<UserId>,
-    /// The rights granted to the user and their groups, at the path and its ancestors.
+    /// The rights granted to the user and their groups, at the path and its ancestors, and those of the members of a
+    /// group that owns the bucket.
     pub(crate) granted: Rights,
     /// The rights of everyone at the path, if they count for the caller.
     pub(crate) public: Rights,

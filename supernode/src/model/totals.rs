@@ -100,7 +100,7 @@ pub(crate) fn usage_stats(connection: &Connection) -> rusqlite::Result<UsageStat
         inline_bytes: counter::INLINE_BYTES.get(connection)?,
         change_feed_bytes: feed::total_bytes(connection)?,
         uploads_open: open_count(connection, UPLOADS_COUNTED_MAX)?,
-        users: row::one(connection, "SELECT count(*) FROM users", [])?,
+        users: row::one(connection, "SELECT count(*) FROM users WHERE name NOT GLOB 'group:*'", [])?,
         users_near_quota: row::one(connection, near_quota, [])?,
         largest: user::largest(connection, LARGEST_USERS)?,
         access: access_totals(connection)?,

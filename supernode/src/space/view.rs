@@ -14,7 +14,7 @@ use crate::core::permission::{Action, Caller, check};
 use crate::core::quota::Usage;
 use crate::core::room::{self, Redundancy, Room};
 use crate::model::access::rules;
-use crate::model::buckets::{bucket, usage};
+use crate::model::buckets::{bucket, owner, usage};
 use crate::model::clusters::allowed::AllowedClusters;
 
 /// The part of the view that comes from the tables.
@@ -83,7 +83,7 @@ impl Rows {
     }
 }
 
-/// The recent refusals in the buckets that `session` controls, as long as their trash holds space.
+/// The recent refusals in the buckets whose usage `session` may see, as long as their trash holds space.
 pub(crate) async fn refused_writes(context: &Context, session: LoginSession) -> Result<Vec<RefusedWrites>, RpcError> {
     let recent = context.refused_writes.recent(context.now());
     if recent.is_empty() {
@@ -92,7 +92,8 @@ pub(crate) async fn refused_writes(context: &Context, session: LoginSession) -> 
     let describe = move |tables: &Connection| {
         let (caller, mut found) = (session.caller(tables)?, Vec::new());
         for (id, age) in recent {
-            if let Some(bucket) = bucket::by_id(tables, id)?.filter(|bucket| caller.controls(bucket.owner))
+            if let Some(bucket) = bucket::by_id(tables, id)?
+                && owner::shows_usage_to(tables, bucket.owner, caller)?
                 && let trash_bytes @ 1.. = usage::of_bucket(tables, &bucket)?.trash
             {
                 found.push(RefusedWrites { bucket: bucket.name, age_millis: age.as_millis() as u64, trash_bytes });

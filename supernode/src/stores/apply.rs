@@ -11,10 +11,10 @@ use raft_server::row::{self, sql};
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
 use crate::model::access::revoke_keys::BucketKeys;
-use crate::model::access::user::{self, User};
+use crate::model::access::user::User;
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::restrictions::{self, Restrictions};
-use crate::model::buckets::{create_delete, kv_store};
+use crate::model::buckets::{create_delete, kv_store, owner};
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::clusters::condition;
 use crate::model::error::ApplyError;
@@ -65,7 +65,7 @@ pub(crate) fn create(
 ) -> Result<(), ApplyError> {
     check(caller, Action::Administer("create key-value stores"))?;
     validate(command)?;
-    let owner = user::account(at.tables, caller, &command.owner)?;
+    let owner = owner::of_new(at.tables, caller, &command.owner)?;
     check_new(at, caller, &command.name, &owner)?;
     let cluster = accepting_cluster(at, &command.cluster_id)?;
     let id = command.store_id;

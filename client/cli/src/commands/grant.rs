@@ -346,7 +346,8 @@ fn deciding_rule(explanation: &Explanation, path: &RemotePath, right: Rights) ->
         _ if !explanation.rights.contains(right) => Some("no grant".to_owned()),
         _ if explanation.owner => Some(format!("{user} owns the bucket")),
         _ if explanation.admin => Some(format!("{user} is an administrator")),
-        _ => None,
+        _ if right == Rights::MANAGE => None,
+        _ => explanation.owning_group.as_ref().map(|group| format!("group {group} owns the bucket")),
     };
     // A grant to everyone is named even if another rule decides, because it makes the path public.
     let is_named =

@@ -2,7 +2,7 @@
 
 use client::Client;
 use client::access::Group;
-use proto::account::check_name_of;
+use proto::account::{check_name_of, owning_group};
 use proto::error::ErrorCode;
 use serde_json::json;
 
@@ -12,17 +12,18 @@ use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::output::human;
 
-/// Manages groups of users, who receive grants together.
+/// Manages groups of users, who receive grants and own buckets together.
 #[derive(Clone, Debug, clap::Subcommand)]
 #[command(after_help = "\
 Examples:
   dbfs group create team
   dbfs group add team ada bob
-  dbfs grant add /admin/plans --group team --rights list,read")]
+  dbfs grant add /admin/plans --group team --rights list,read
+  dbfs bucket create project --owner group:team")]
 pub enum Verb {
     /// Creates an empty group (admin)
     Create(GroupArgs),
-    /// Deletes a group and its grants (admin)
+    /// Deletes a group that owns no bucket, and its grants (admin)
     Delete(GroupArgs),
     /// Lists all groups (admin), or your own, with their members
     #[command(visible_alias = "ls")]
@@ -86,6 +87,12 @@ async fn delete(context: &Context, client: &Client, GroupArgs { name, dry_run }:
     if dry_run || !context.options.yes {
         preflight::require_admin(client).await?;
         let members = preflight::find_group(client, &name).await?.members.len();
+        let mut owned = client.buckets().list().await?;
+        owned.retain(|bucket| owning_group(&bucket.owner) == Some(name.as_str()));
+        if !owned.is_empty() {
+            let names = Vec::from_iter(owned.into_iter().map(|bucket| bucket.name)).join(", ");
+            return Err(Failure::of(ErrorCode::GroupOwnsBuckets, format!("group {name} owns buckets: {names}")));
+        }
         let object = format!("group {name} ({}) and its grants", human::count(members as u64, "member"));
         if dry_run {
             return print_planned(&context.console, &name, &format!("delete {object}"));

@@ -2,9 +2,11 @@
 //! instead of the change. The servers check everything again.
 
 use client::Client;
-use client::access::Group;
+use client::access::{Group, Rights};
 use client::buckets::BucketDetails;
 use client::names::{Role, User};
+use common::path::RemotePath;
+use proto::account::owning_group;
 use proto::error::ErrorCode;
 use serde_json::json;
 
@@ -49,11 +51,25 @@ pub(crate) async fn find_group(client: &Client, name: &str) -> Result<Group, Fai
     found.ok_or_else(|| Failure::of(ErrorCode::GroupNotFound, format!("there is no group {name:?}")))
 }
 
-/// Finds a bucket that the caller owns or administers.
+/// Finds a bucket that the caller may delete.
 pub(crate) async fn find_bucket(client: &Client, name: &str) -> Result<BucketDetails, Failure> {
-    client.buckets().find(name).await?.filter(|details| !details.usage_hidden).ok_or_else(|| {
+    let found = client.buckets().find(name).await?.filter(|details| !details.usage_hidden).ok_or_else(|| {
         Failure::of(ErrorCode::BucketNotFound, format!("there is no bucket {name:?} that you may change"))
-    })
+    })?;
+    if owning_group(&found.owner).is_some() {
+        require_group_manager(client, name).await?;
+    }
+    Ok(found)
+}
+
+/// Fails unless the caller may delete the bucket or store `name`, which a group owns.
+pub(crate) async fn require_group_manager(client: &Client, name: &str) -> Result<(), Failure> {
+    let caller = client.grants().explain_rights(&RemotePath::root().join(name)?, None).await?;
+    if caller.admin || (caller.owning_group.is_some() && caller.rights.contains(Rights::MANAGE)) {
+        return Ok(());
+    }
+    let message = format!("a group owns {name}, so only an administrator or a member with `manage` can delete it");
+    Err(Failure::of(ErrorCode::Denied, message))
 }
 
 /// Prints the result of a dry run. The text is "would", followed by `action`. `name` is the affected object.

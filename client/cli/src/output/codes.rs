@@ -189,6 +189,8 @@ codes! {
         "use lower-case letters, digits, '-', '_' and '.', beginning with a letter or digit";
     GroupNotFound, NotFound, "No group of users has this name.",
         "`dbfs group list` shows all groups to an administrator";
+    GroupOwnsBuckets, Conflict, "A group cannot be deleted while it owns a bucket or a key-value store.",
+        "delete each bucket with `dbfs bucket delete NAME`, or transfer it with `dbfs bucket set NAME --owner OWNER`";
     Host, Usage, "The gateway does not serve the host name in the request.",
         "use the gateway's URL, or add the name to its configuration";
     Identity, Other, "The identity (ca.pem, node.pem, node.key) is missing, unreadable, damaged, or for \

@@ -154,7 +154,7 @@ impl Contents {
                      WHERE b.bucket_id NOT IN (SELECT bucket_id FROM kv_stores) ORDER BY b.name";
         let buckets: Vec<(String, u64, u64)> = row::all(tables, query, [])?;
         self.buckets = buckets.into_iter().map(|(name, files, bytes)| Bucket { name, files, bytes }).collect();
-        self.users = row::one(tables, "SELECT count(*) FROM users", [])?;
+        self.users = row::one(tables, "SELECT count(*) FROM users WHERE name NOT GLOB 'group:*'", [])?;
         self.tiers = row::all(tables, "SELECT name FROM tiers ORDER BY name", [])?;
         Ok(())
     }

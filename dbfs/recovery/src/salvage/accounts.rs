@@ -12,6 +12,7 @@ use client::access::{GrantKind, Grantee, Rights};
 use client::buckets::{BucketConfig, BucketDetails, ConfigureMode, Extensions, Place};
 use client::names::{Role, User};
 use common::units::ByteCount;
+use proto::account::owning_group;
 use proto::erasure::Code;
 use proto::error::ErrorCode;
 use proto::objects::v1::{BucketRules, BucketSettings, PublicAccessBlock};
@@ -24,6 +25,9 @@ use super::names::Names;
 use super::namesakes::{self, UserRow};
 use super::report::{Report, damaged};
 use super::shares::SharedPaths;
+
+/// The start of a join with the users. Their table also has a row for each group.
+const USERS: &str = "users ON name NOT GLOB 'group:*' AND user_id";
 
 pub(super) struct Accounts<'a> {
     names: &'a Names,
@@ -68,7 +72,8 @@ impl<'a> Accounts<'a> {
     /// Creates the users and buckets. `merged` has the names of `--merge`.
     pub(super) fn create(&self, granted: &GrantedPaths, merged: &[String]) -> Result<(), Failure> {
         let client = &self.target.client;
-        let query = "SELECT name, password_hash, admin, enabled FROM users ORDER BY user_id";
+        let query =
+            "SELECT name, password_hash, admin, enabled FROM users WHERE name NOT GLOB 'group:*' ORDER BY user_id";
         let (users, has_all_users) = self.checked_rows::<UserRow>("users", query)?;
         let copies = self.names.column_or("buckets", "copies", "2");
         let query = format!(
@@ -109,6 +114,7 @@ impl<'a> Accounts<'a> {
         namesakes::require_merged(namesakes::of_users(&users, self.target)?, merged)?;
         let mut unplaced = Vec::new();
         for (name, owner, copies) in &buckets {
+            self.create_owning_group(owner)?;
             let came_with_user = self.user(name).is_none() && users.iter().any(|user| user.name == *name);
             let is_missing = self.bucket(name).is_none() && !came_with_user;
             match self.place_for(name)? {
@@ -129,6 +135,12 @@ impl<'a> Accounts<'a> {
             }
         }
         require_all_placed(&unplaced)
+    }
+
+    /// Creates the group if `owner` is one. It gets its members after the files are copied.
+    fn create_owning_group(&self, owner: &str) -> Result<(), Failure> {
+        let Some(group) = owning_group(owner) else { return Ok(()) };
+        self.apply_change(&format!("group {group}"), self.target.client.groups().create(group))
     }
 
     /// Gives a bucket its owner and place, and creates it if it `is_missing`. One request does all that, because the
@@ -358,7 +370,7 @@ impl<'a> Accounts<'a> {
             self.report.console.warn(&format!("public access to {path} is not carried over; {remedy}"));
         }
         let to_user: fn(String) -> Grantee = Grantee::User;
-        for (grantees, grantee) in [("users ON user_id", to_user), ("user_groups ON group_id", Grantee::Group)] {
+        for (grantees, grantee) in [(USERS, to_user), ("user_groups ON group_id", Grantee::Group)] {
             let query = format!(
                 "SELECT rtrim(prefix, '/'), name, rights FROM grants JOIN {grantees} = grantee ORDER BY prefix"
             );
@@ -379,7 +391,7 @@ impl<'a> Accounts<'a> {
     /// A share needs its entry, so the files must already be copied.
     fn create_shares(&self, shared: &SharedPaths) -> Result<(), Failure> {
         let to_user: fn(String) -> Grantee = Grantee::User;
-        for (grantees, grantee) in [("users ON user_id", to_user), ("user_groups ON group_id", Grantee::Group)] {
+        for (grantees, grantee) in [(USERS, to_user), ("user_groups ON group_id", Grantee::Group)] {
             let query = format!(
                 "SELECT rtrim(prefix, '/'), name, rights FROM entry_grants JOIN {grantees} = grantee
                 WHERE is_paused = 0 ORDER BY prefix"

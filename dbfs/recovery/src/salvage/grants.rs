@@ -1,4 +1,4 @@
-//! Finds out which paths the source's grants and shares open.
+//! Finds out which paths the source's grants and shares open. A group's bucket counts as granted to that group.
 //!
 //! Invariant (P9): an unreadable grant may be for any path, and a later run with more disks may carry it over.
 
@@ -22,6 +22,10 @@ impl GrantedPaths {
             granted.paths.extend(texts.iter().filter_map(|text| text.parse::<RemotePath>().ok()));
             granted.is_complete &= is_complete;
         }
+        let query = "SELECT '/' || b.name FROM buckets b JOIN users u ON user_id = owner WHERE u.name GLOB 'group:*'
+            ORDER BY bucket_id";
+        let of_groups = names.readable_rows::<String>(query, ()).0;
+        granted.paths.extend(of_groups.iter().filter_map(|text| text.parse::<RemotePath>().ok()));
         granted
     }
 

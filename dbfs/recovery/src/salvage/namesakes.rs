@@ -10,6 +10,7 @@ use client::access::{Grantee, Rights};
 use client::buckets::BucketDetails;
 use client::names::ListOptions;
 use common::path::RemotePath;
+use proto::account::owning_group;
 use proto::error::ErrorCode;
 
 use super::grants::GrantedPaths;
@@ -37,8 +38,8 @@ pub(super) fn of_users(users: &[UserRow], target: &Installation) -> Result<Vec<S
     Ok(users.iter().filter(|user| taken.contains(&user.name) && !is_same(user)).map(|user| user.name.clone()).collect())
 }
 
-/// The source's groups, as `group:NAME`, whose name has further members or rights in the target. An unreadable
-/// group may have any name, and unreadable members and grants count as further ones.
+/// The source's groups, as `group:NAME`, whose name has further members, rights or buckets in the target. An
+/// unreadable group may have any name, and unreadable members, grants and buckets count as further ones.
 pub(super) fn of_groups(names: &Names, target: &Installation) -> Result<Vec<String>, Failure> {
     let query = "SELECT name FROM user_groups ORDER BY name";
     let (groups, is_complete) = names.optional_rows::<String>("user_groups", query, ());
@@ -68,6 +69,13 @@ pub(super) fn of_groups(names: &Names, target: &Installation) -> Result<Vec<Stri
         };
         if !grants.iter().any(covers) {
             different.insert(group);
+        }
+    }
+    let query = "SELECT b.name, u.name FROM buckets b JOIN users u ON user_id = owner ORDER BY bucket_id";
+    let owners = BTreeSet::from_iter(names.readable_rows::<(String, String)>(query, ()).0);
+    for bucket in target.wait(target.client.buckets().list())? {
+        if !owners.contains(&(bucket.name, bucket.owner.clone())) {
+            different.extend(owning_group(&bucket.owner).map(str::to_owned));
         }
     }
     different.retain(|name| !is_complete || groups.contains(name));

@@ -136,16 +136,24 @@ pub(crate) async fn explain(call: Call, request: wire::ExplainRequest) -> Result
             grants.extend(grant::applicable_to(tables, user.id, &path)?.into_iter().map(Listed::from));
             grants.extend(split_public(tables, of_everyone)?);
         }
+        let mut membership = None;
         if let Some(bucket) = bucket.filter(|_| in_scope) {
+            if group::has_member(tables, bucket.owner, user.id)? {
+                let prefix = format!("/{}/", bucket.name);
+                let grant = Grant { prefix, grantee: bucket.owner, bucket: bucket.id, rights: Rights::OF_MEMBERS };
+                membership = to_wire(tables, &[Listed::from(grant)], session.public)?.pop();
+            }
             grants.extend(entry_grant::applicable_to(tables, subject, &bucket, &path)?.into_iter().map(Listed::from));
         }
         grants.sort_by_key(|listed| listed.grant.prefix.len());
+        let owning_group = membership.as_ref().and_then(|it| it.grantee.as_ref()).map(|group| group.name.clone());
         Ok(wire::ExplainReply {
             rights: if user.enabled { rules.rights(subject) } else { Rights::NONE }.bits(),
             admin: in_scope && user.admin,
             owner: in_scope && rules.owner == Some(user.id),
             disabled: !user.enabled,
-            grants: to_wire(tables, &grants, session.public)?,
+            owning_group: owning_group.unwrap_or_default(),
+            grants: membership.into_iter().chain(to_wire(tables, &grants, session.public)?).collect(),
             key: key.map(|key| keys::to_wire(tables, &key, &user, now)).transpose()?,
             user: user.name,
         })

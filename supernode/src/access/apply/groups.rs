@@ -16,6 +16,7 @@ use crate::core::refusal::Refusal;
 use crate::model::access::group::{self, Group};
 use crate::model::access::{grant, user};
 use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::bucket;
 use crate::model::counter;
 use crate::model::error::ApplyError;
 
@@ -43,6 +44,12 @@ pub(crate) fn insert(tables: &Connection, name: &str) -> rusqlite::Result<UserId
 pub(crate) fn delete(at: ApplyContext<'_>, caller: Caller, name: &str) -> Result<(), ApplyError> {
     check(caller, CHANGE_GROUPS)?;
     let group = id_of(at, name)?;
+    let owned = Vec::from_iter(bucket::of_owner(at.tables, group)?.into_iter().map(|bucket| bucket.name));
+    if !owned.is_empty() {
+        let message = format!("group '{name}' still owns these buckets: {}", owned.join(", "));
+        let hint = "delete them with `dbfs bucket delete`, or transfer them with `dbfs bucket set NAME --owner OWNER`";
+        return Err(Refusal::new(Kind::Conflict, ErrorCode::GroupOwnsBuckets, message).hint(hint).into());
+    }
     grant::remove_grantee(at.tables, group)?;
     row::execute(at.tables, "DELETE FROM group_members WHERE group_id = ?1", [sql(group)])?;
     Ok(row::execute(at.tables, "DELETE FROM user_groups WHERE group_id = ?1", [sql(group)])?)

@@ -185,10 +185,12 @@ impl<'a> Adopter<'a> {
         place::lost_and_found(self.at.tables, bucket, id, &origin.path, is_whole)
     }
 
-    /// If the uploader was created after the backup, the bucket's owner takes their place.
+    /// If the uploader was created after the backup, the bucket's owner takes their place. In a group's bucket, the
+    /// administrator does.
     fn admit(&self, bucket: Bucket, origin: &Origin, leases: Leases<'_>) -> Result<Editor<'a>, ApplyError> {
-        let uploader = heirs::owner(self.at.tables, UserId::new(origin.user_id))?;
-        let user = user::by_id(self.at.tables, uploader)?.map_or(bucket.owner, |user| user.id);
+        let owner = user::by_id(self.at.tables, bucket.owner)?.filter(|owner| !owner.is_group());
+        let uploader = user::by_id(self.at.tables, heirs::owner(self.at.tables, UserId::new(origin.user_id))?)?;
+        let user = uploader.or(owner).map_or(self.admin.id, |user| user.id);
         let timing =
             Timing { wall_millis: self.command.wall_millis, trash_keep_millis: self.command.trash_keep_millis };
         let writer = Writer::exempt_from_rights(self.at, bucket, user, timing)?.with_trash_period_min(TRASH_KEEP_MIN);

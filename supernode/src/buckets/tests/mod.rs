@@ -2,5 +2,6 @@
 
 mod buckets;
 mod config;
-pub(crate) mod places;
+pub(crate) mod group_owners;
+mod places;
 pub(crate) mod restrictions;

@@ -1,4 +1,5 @@
-//! Rows of user groups and their members. A group's id is a [`UserId`] that no user has.
+//! Rows of user groups and their members. A group's id is a [`UserId`] that no user has, so that a group can
+//! receive grants and own buckets.
 
 use common::ids::UserId;
 use raft_server::row::{self, sql};
@@ -37,6 +38,13 @@ pub(crate) fn of_user(tables: &Connection, user: UserId) -> rusqlite::Result<Vec
 pub(crate) fn has_member(tables: &Connection, group: UserId, user: UserId) -> rusqlite::Result<bool> {
     let query = "SELECT EXISTS (SELECT 1 FROM group_members WHERE user_id = ?1 AND group_id = ?2)";
     row::one(tables, query, [sql(user), sql(group)])
+}
+
+/// The names of up to `limit` buckets that the groups of `user` own.
+pub(super) fn bucket_names(tables: &Connection, user: UserId, limit: usize) -> rusqlite::Result<Vec<String>> {
+    let query = "SELECT name FROM group_members CROSS JOIN buckets ON owner = group_id WHERE user_id = ?1
+        ORDER BY group_id, name LIMIT +?2";
+    row::all(tables, query, (sql(user), sql(limit as u64)))
 }
 
 pub(crate) fn member_names(tables: &Connection, group: UserId) -> rusqlite::Result<Vec<String>> {

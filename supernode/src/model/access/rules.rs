@@ -1,5 +1,4 @@
-//! Reads the ownership, grants and access key that apply to a path, for [`permission`] to decide
-//! on.
+//! Reads the ownership, memberships, grants and access key that apply to a path, for [`permission`] to decide on.
 //!
 //! Nothing is cached, so a revocation affects the next request. Requests of owners and administrators read no grants.
 
@@ -13,7 +12,7 @@ use rusqlite::Connection;
 use crate::core::permission::{Action, Caller, Rules, check};
 use crate::core::refusal::Refusal;
 use crate::core::visible::Visible;
-use crate::model::access::{access_key, entry_grant, grant, public};
+use crate::model::access::{access_key, entry_grant, grant, group, public};
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::error::ApplyError;
 use crate::model::names::tree::{self, PathLookup};
@@ -33,7 +32,7 @@ pub(crate) struct Permit {
     pub(crate) rights: Rights,
     /// Whether the caller may see the entry at the path.
     pub(crate) sees_entry: bool,
-    /// Whether the access depends on a grant or an access key.
+    /// Whether the access depends on a grant, a membership or an access key.
     pub(crate) delegated: bool,
     /// Whether the access depends on a grant to everyone, which covers only current versions, without their tags.
     pub(crate) is_public: bool,
@@ -109,6 +108,9 @@ pub(crate) fn rules(
             }
             granted = grants.iter().map(|grant| grant.rights).fold(granted, Rights::union);
             if let Some(bucket) = &bucket {
+                if group::has_member(tables, bucket.owner, caller.id)? {
+                    granted = granted.union(Rights::OF_MEMBERS);
+                }
                 let of_entries = entry_grant::applicable_to(tables, caller, bucket, path)?;
                 granted = of_entries.iter().map(|grant| grant.rights).fold(granted, Rights::union);
             }
@@ -217,6 +219,9 @@ fn subtrees(
         found.extend(bucket::of_owner(tables, caller.id)?.iter().map(|bucket| format!("/{}/", bucket.name)));
     }
     if level_of_tables(tables)? >= old_levels::SHARING {
+        if path.is_root() && !wanted.intersection(Rights::OF_MEMBERS).is_empty() {
+            found.extend(group::bucket_names(tables, caller.id, limit)?.iter().map(|name| format!("/{name}/")));
+        }
         found.extend(
             grant::held_below(tables, caller.id, &prefix, wanted, limit)?.into_iter().map(|grant| grant.prefix),
         );

@@ -1,9 +1,14 @@
 //! Rows of users: their identity, and how much of their quota is in use.
+//!
+//! The table also has the *account* of each group, which holds the totals of its buckets (`group_owners.sql`).
+//!
+//! Invariant (P9): a group's account is no user. No lookup by name, list or token here yields it. Only [`by_id`] does.
 
 use common::error::Kind;
 use common::ids::{UploadId, UserId};
 use common::time::ClusterTime;
 use consensus::level_of_tables;
+use proto::account::owning_group;
 use proto::error::ErrorCode;
 use proto::names_log::v1 as log;
 use raft_server::row::{self, sql};
@@ -63,6 +68,11 @@ impl User {
         is_identity(&self.password_hash)
     }
 
+    /// Whether this is the account of a group.
+    pub(crate) fn is_group(&self) -> bool {
+        owning_group(&self.name).is_some()
+    }
+
     /// The user's quota and usage. The usage excludes `own_reservation`, the bytes that the requesting upload reserved.
     pub(crate) const fn quota(&self, own_reservation: u64) -> Quota {
         Quota::new(self.quota_bytes, self.used_bytes, self.reserved_bytes.saturating_sub(own_reservation))
@@ -90,7 +100,7 @@ pub(crate) fn by_id(connection: &Connection, id: UserId) -> rusqlite::Result<Opt
 }
 
 pub(crate) fn by_name(connection: &Connection, name: &str) -> rusqlite::Result<Option<User>> {
-    row::first(connection, "SELECT * FROM users WHERE name = ?1", [name])
+    row::first(connection, "SELECT * FROM users WHERE name = ?1 AND name NOT GLOB 'group:*'", [name])
 }
 
 pub(crate) fn by_identity(connection: &Connection, identity: &str) -> rusqlite::Result<Option<User>> {
@@ -111,12 +121,14 @@ pub(crate) fn set_identity(connection: &Connection, user: UserId, identity: &str
 
 /// Up to `limit` users in order of name, beginning after `name`.
 pub(crate) fn after(connection: &Connection, name: &str, limit: u32) -> rusqlite::Result<Vec<User>> {
-    row::all(connection, "SELECT * FROM users WHERE name > ?1 ORDER BY name LIMIT ?2", (name, limit))
+    let query = "SELECT * FROM users WHERE name > ?1 AND name NOT GLOB 'group:*' ORDER BY name LIMIT ?2";
+    row::all(connection, query, (name, limit))
 }
 
 /// The users who store most, at most `limit`.
 pub(crate) fn largest(connection: &Connection, limit: u32) -> rusqlite::Result<Vec<User>> {
-    row::all(connection, "SELECT * FROM users ORDER BY used_bytes DESC, user_id LIMIT ?1", [limit])
+    let query = "SELECT * FROM users WHERE name NOT GLOB 'group:*' ORDER BY used_bytes DESC, user_id LIMIT ?1";
+    row::all(connection, query, [limit])
 }
 
 /// Whether an administrator exists. If not, there are no users at all, because only administrators can create users.
@@ -192,7 +204,7 @@ pub(crate) fn holder(connection: &Connection, claimed: log::Caller) -> Result<To
 
 /// The user of a token, and whether the token is valid: the user is enabled, and the login has not ended.
 fn by_token(connection: &Connection, claimed: log::Caller) -> rusqlite::Result<Option<(User, Caller, bool)>> {
-    let Some(user) = by_id(connection, UserId::new(claimed.user_id))? else {
+    let Some(user) = by_id(connection, UserId::new(claimed.user_id))?.filter(|user| !user.is_group()) else {
         return Ok(None);
     };
     let caller = user.caller(connection, claimed.login_id)?;

@@ -16,7 +16,7 @@ pub(crate) struct Bucket {
     pub(crate) id: BucketId,
     /// First component of every path in the bucket.
     pub(crate) name: String,
-    /// The bucket's content counts against the quota of this user.
+    /// The bucket's content counts against the limits of this user or group (`owner.rs`).
     pub(crate) owner: UserId,
     pub(crate) directory: DirectoryId,
     /// The replication factor for new uploads.

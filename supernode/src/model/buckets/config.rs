@@ -9,7 +9,7 @@ use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::access::{rules, user};
 use crate::model::buckets::bucket::{self, Bucket};
-use crate::model::buckets::{catalog, usage};
+use crate::model::buckets::{catalog, owner, usage};
 use crate::model::error::ApplyError;
 use crate::model::snapshots::visible;
 
@@ -37,11 +37,12 @@ pub(crate) fn is_visible(tables: &Connection, caller: Caller, name: &str) -> rus
     RemotePath::root().join(name).map_or(Ok(false), |path| rules::has_any_below(tables, caller, &path, Rights::ALL))
 }
 
-/// Includes the quotas and the usage only if `caller` controls the bucket (P9).
+/// Includes the quotas and the usage only if `caller` may see them (P9).
 pub(crate) fn read(tables: &Connection, caller: Caller, bucket: &Bucket) -> Result<wire::Bucket, ApplyError> {
+    let shows_usage = owner::shows_usage_to(tables, bucket.owner, caller)?;
     let owner = user::by_id(tables, bucket.owner)?.ok_or_else(|| Refusal::no_bucket(&bucket.name))?;
     let details = bucket::details(tables, bucket.id)?.unwrap_or_default();
-    let breakdown = caller.controls(owner.id).then(|| usage::of_bucket(tables, bucket)).transpose()?;
+    let breakdown = shows_usage.then(|| usage::of_bucket(tables, bucket)).transpose()?;
     let usage = breakdown.map(|it| wire::Usage {
         used_bytes: details.used_bytes,
         owner_used_bytes: owner.used_bytes,

@@ -7,6 +7,7 @@ use common::error::Kind;
 use common::ids::{BucketId, DirectoryId, UserId};
 use consensus::level_of_tables;
 use proto::COPIES_DEFAULT;
+use proto::account::owning_group;
 use proto::error::ErrorCode;
 use raft_server::row::{self, sql};
 use rusqlite::Connection;
@@ -18,7 +19,7 @@ use crate::model::access::revoke_keys::{self, BucketKeys};
 use crate::model::access::user::{self, UsageDelta, User};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::{self, Bucket, Details};
-use crate::model::buckets::settings;
+use crate::model::buckets::{owner, settings};
 use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::names::subtree_totals::SubtreeTotals;
@@ -109,7 +110,8 @@ pub(crate) fn has_entries(tables: &Connection, bucket: &Bucket, details: Details
 
 pub(crate) fn find(tables: &Connection, caller: Caller, name: &str) -> Result<(Bucket, Details), ApplyError> {
     let (found, missing) = (bucket::by_name(tables, name)?, Refusal::no_bucket(name));
-    check(caller, Action::Own { owner: found.as_ref().map(|bucket| bucket.owner), missing: &missing })?;
+    let owner = found.as_ref().map(|bucket| owner::acting(tables, caller, name, bucket.owner)).transpose()?;
+    check(caller, Action::Own { owner, missing: &missing })?;
     let bucket = found.ok_or(missing)?;
     let details = bucket::details(tables, bucket.id)?.unwrap_or_default();
     Ok((bucket, details))
@@ -120,7 +122,10 @@ pub(crate) fn check_bucket_count(at: ApplyContext<'_>, owner: &User) -> Result<(
     if owned < at.buckets_max {
         return Ok(());
     }
-    let message = format!("user '{}' already owns {owned} buckets", owner.name);
+    let message = match owning_group(&owner.name) {
+        Some(group) => format!("group '{group}' already owns {owned} buckets"),
+        None => format!("user '{}' already owns {owned} buckets", owner.name),
+    };
     if level_of_tables(at.tables)? < old_levels::BUCKET_LIMIT {
         return Err(Refusal::access_limit(message).into());
     }

@@ -11,8 +11,11 @@ use proto::rights::Rights;
 use raft_server::row::{self, sql};
 use rusqlite::Connection;
 
+use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
+use crate::model::access::group;
 use crate::model::buckets::kv_store::KvStore;
+use crate::model::buckets::owner;
 use crate::model::clusters::cluster::ClusterNumber;
 use crate::model::error::ApplyError;
 use crate::model::safeguard::{self, Target};
@@ -27,7 +30,7 @@ raft_server::row! {
     pub(crate) struct DroppedStore in kv_dropped {
         pub(crate) id: u64 = store_id,
         pub(crate) name: String,
-        /// The user may have been removed.
+        /// The user or group may have been removed.
         pub(crate) owner: UserId,
         pub(crate) dropped_millis: u64,
         /// `None` while a recovery suspends the undo window.
@@ -45,6 +48,21 @@ impl DroppedStore {
         let Self { id, shards, replicas, quota_bytes, .. } = *self;
         let dropped_millis = Some(self.dropped_millis);
         StoreDefinition { id, name: self.name.clone(), shards, replicas, quota_bytes, dropped_millis }
+    }
+
+    /// Like [`owner::acting`], by the grants that the store had.
+    pub(crate) fn acting_owner(&self, tables: &Connection, caller: Caller) -> rusqlite::Result<UserId> {
+        if !owner::is_member(tables, self.owner, caller)? {
+            return Ok(self.owner);
+        }
+        for (grantee, rights) in grants(tables, self.id)? {
+            if rights.contains(Rights::MANAGE)
+                && (grantee == caller.id || group::has_member(tables, grantee, caller.id)?)
+            {
+                return Ok(caller.id);
+            }
+        }
+        Ok(self.owner)
     }
 
     /// The rest of the undo window, unless it is suspended.

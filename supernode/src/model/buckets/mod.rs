@@ -10,6 +10,7 @@ pub(crate) mod config;
 pub(crate) mod create_delete;
 pub(crate) mod dropped_store;
 pub(crate) mod kv_store;
+pub(crate) mod owner;
 pub(crate) mod place_setting;
 pub(crate) mod restrictions;
 pub(crate) mod settings;

@@ -21,14 +21,13 @@ use crate::core::next_step::ClusterPolicy;
 use crate::core::place::Place;
 use crate::core::refusal::Refusal;
 use crate::model::access::revoke_keys::BucketKeys;
-use crate::model::access::user;
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::create_delete::{self, charge, check_bucket_count};
 use crate::model::buckets::restrictions::{self, Restrictions};
 use crate::model::buckets::settings::{self, Configuration};
 use crate::model::buckets::tier_table::{self, Policy};
-use crate::model::buckets::{kv_store, place_setting};
+use crate::model::buckets::{kv_store, owner, place_setting};
 use crate::model::clusters::{condition, place, policy, scan, spread};
 use crate::model::error::ApplyError;
 use crate::model::fields::check_more_entries;
@@ -124,9 +123,9 @@ impl Update {
         Ok(())
     }
 
-    /// Transfers an existing bucket to the user `name`.
+    /// Transfers an existing bucket to `name`, which is a user or `group:NAME`.
     pub(crate) fn set_owner(&mut self, at: ApplyContext<'_>, name: &str) -> Result<(), ApplyError> {
-        let owner = user::require_by_name(at.tables, name)?;
+        let owner = owner::by_name(at.tables, name)?;
         if owner.id != self.bucket.owner {
             let details = bucket::details(at.tables, self.bucket.id)?.unwrap_or_default();
             check_bucket_count(at, &owner)?;

@@ -12,12 +12,12 @@ use rusqlite::Connection;
 use crate::core::permission::{Action, Caller, check};
 use crate::core::refusal::Refusal;
 use crate::model::access::by_key::{authorize_manage, bucket_path};
-use crate::model::access::{rules, user};
+use crate::model::access::rules;
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::catalog::{self, Setter, needs_any};
-use crate::model::buckets::config;
 use crate::model::buckets::create_delete::{check_new, find};
 use crate::model::buckets::update::{Update, invalid};
+use crate::model::buckets::{config, owner};
 use crate::model::error::ApplyError;
 
 /// Checks a change without writing anything. Replaces the history settings of `config` by those that take effect.
@@ -70,7 +70,7 @@ fn authorize_new(
     name: &str,
     config: &BucketConfig,
 ) -> Result<Update, ApplyError> {
-    let owner = user::account(at.tables, caller, config.owner())?;
+    let owner = owner::of_new(at.tables, caller, config.owner())?;
     if needs_any(config, &[Setter::Admin]) {
         check(caller, Action::Administer("choose these settings of a bucket"))?;
     }

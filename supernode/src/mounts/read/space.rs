@@ -1,8 +1,8 @@
 //! The space that writes to a directory may use.
 //!
-//! Invariant (P9): only a bucket's owner and administrators learn its usage. An access key of the owner does if it may
-//! list everything that the figure counts. Any other writer learns only how much fits, as refusals would tell her.
-//! Only administrators learn the exact room on the disks.
+//! Invariant (P9): only a bucket's owner, the members of an owning group and administrators learn its usage. An access
+//! key of an owner or member does if it may list everything that the figure counts. Any other writer learns only how
+//! much fits, as refusals would tell her. Only administrators learn the exact room on the disks.
 
 use common::path::RemotePath;
 use proto::mounts::v1::{GetSpaceRequest, Space};
@@ -12,7 +12,7 @@ use proto::rights::Rights;
 use crate::core::permission::Caller;
 use crate::core::quota::{Quota, Scope};
 use crate::core::room::{Redundancy, Room};
-use crate::model::access::{rules, user};
+use crate::model::access::{group, rules, user};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::{settings, usage};
@@ -60,7 +60,8 @@ pub(crate) fn of_directory(
     let bucket = bucket::resolve(tables, &path)?;
     let owner = bucket.as_ref().map_or(caller.id, |bucket| bucket.owner);
     let (scope, rights) = rules::key_scope(tables, caller)?;
-    let is_owner = caller.controls(owner) || (caller.id == owner && rights.contains(Rights::LIST));
+    let is_own = caller.id == owner || group::has_member(tables, owner, caller.id)?;
+    let is_owner = caller.controls(owner) || (is_own && rights.contains(Rights::LIST));
     let narrow = |usage, bucket: &Bucket| {
         let scope = &purger::Scope::in_command(tables, || purger::Scope::of_writer(tables, caller, bucket, &path))?;
         Purger { tables, now, bucket: bucket.id, scope }.narrow(usage, u64::MAX)

@@ -18,7 +18,7 @@ use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::settings::Configuration;
 use crate::model::buckets::update::Update;
 use crate::model::buckets::validate::validate;
-use crate::model::buckets::{create_delete, kv_store};
+use crate::model::buckets::{create_delete, kv_store, owner};
 use crate::model::command::LogCommand;
 use crate::model::error::ApplyError;
 use crate::model::names::{history, past_imports, subtree_totals};
@@ -100,7 +100,8 @@ pub(super) fn delete(request: Request<'_>) -> Result<Outcome, ApplyError> {
     let path = by_key::bucket_path(&change.bucket)?;
     let target = request.author().authorize(Address::S3(&path), Rights::DELETE)?;
     let bucket = &target.bucket;
-    if !authorize_bucket_change(request)?.controls(bucket.owner) {
+    let caller = authorize_bucket_change(request)?;
+    if !caller.controls(owner::acting(at.tables, caller, &change.bucket, bucket.owner)?) {
         return Err(by_key::denied(&path).into());
     }
     kv_store::require_file_bucket(at.tables, bucket)?;

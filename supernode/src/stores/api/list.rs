@@ -84,8 +84,13 @@ async fn read_dropped(call: &Call, session: LoginSession) -> Result<Vec<wire::Dr
                 due_in_millis: store.due_in_millis(now, window_millis),
             })
         };
-        let may_restore = |store: &&DroppedStore| caller.key.is_none() && caller.controls(store.owner);
-        dropped_store::all(tables)?.iter().filter(may_restore).map(show).collect()
+        let mut restorable = Vec::new();
+        for store in dropped_store::all(tables)? {
+            if caller.controls(store.acting_owner(tables, caller)?) {
+                restorable.push(store);
+            }
+        }
+        restorable.iter().map(show).collect()
     };
     call.read(query).await
 }

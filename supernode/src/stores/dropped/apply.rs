@@ -19,9 +19,9 @@ use crate::model::access::grant::{self, Grant};
 use crate::model::access::revoke_keys::BucketKeys;
 use crate::model::access::{group, user};
 use crate::model::apply_context::ApplyContext;
-use crate::model::buckets::create_delete;
 use crate::model::buckets::dropped_store::{self, DroppedStore};
 use crate::model::buckets::kv_store::{self, KvStore};
+use crate::model::buckets::{create_delete, owner};
 use crate::model::clusters::cluster::{self, ClusterNumber};
 use crate::model::command::{ApplyResult, DONE, Declaration, Effects, LogCommand};
 use crate::model::error::ApplyError;
@@ -43,7 +43,8 @@ pub(crate) fn purge(at: ApplyContext<'_>, caller: Caller, command: &log::PurgeSt
 fn remove_bucket(at: ApplyContext<'_>, caller: Caller, name: &str, keeps_store: bool) -> Result<(), ApplyError> {
     let found = kv_store::by_name(at.tables, name)?;
     let missing = Refusal::no_store(name);
-    check(caller, Action::Own { owner: found.as_ref().map(|store| store.owner), missing: &missing })?;
+    let owner = found.as_ref().map(|store| owner::acting(at.tables, caller, name, store.owner)).transpose()?;
+    check(caller, Action::Own { owner, missing: &missing })?;
     let store = found.ok_or(missing)?;
     let (bucket, details) = create_delete::find(at.tables, caller, name)?;
     let is_restorable = keeps_store && dropped_store::has_undo_window(at.tables, &store)?;
@@ -147,7 +148,8 @@ fn find(tables: &Connection, caller: Caller, name: &str, id: u64) -> Result<Drop
     let found = dropped_store::all(tables)?.into_iter().find(|store| store.id == id && store.name == name);
     let message = format!("there is no dropped key-value store '{name}' with this id");
     let missing = Refusal::new(Kind::NotFound, ErrorCode::KvStoreNotFound, message);
-    check(caller, Action::Own { owner: found.as_ref().map(|store| store.owner), missing: &missing })?;
+    let owner = found.as_ref().map(|store| store.acting_owner(tables, caller)).transpose()?;
+    check(caller, Action::Own { owner, missing: &missing })?;
     Ok(found.ok_or(missing)?)
 }
 

@@ -11,7 +11,7 @@ use common::config;
 use common::path::RemotePath;
 use common::units::ByteCount;
 use proto::COPIES_MAX;
-use proto::account::{QUOTA_BYTES_MAX, check_name, check_name_of};
+use proto::account::{QUOTA_BYTES_MAX, check_name, check_name_of, owning_group};
 use proto::error::ErrorCode;
 use serde::de::{self, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -215,7 +215,13 @@ impl DesiredState {
 
     /// Whether the file has groups or grants.
     pub(super) fn uses_shared_access(&self) -> bool {
-        !self.groups.is_empty() || !self.grants.is_empty()
+        !self.groups.is_empty() || !self.grants.is_empty() || !self.owning_groups().is_empty()
+    }
+
+    /// The groups that the file names as the owners of buckets.
+    pub(super) fn owning_groups(&self) -> BTreeSet<String> {
+        let owners = self.buckets.iter().filter_map(|bucket| bucket.config().owner);
+        owners.filter_map(|owner| owning_group(&owner).map(str::to_owned)).collect()
     }
 }
 

@@ -10,6 +10,7 @@ use client::names::Role;
 use client::versions::Versioning;
 use common::units::ByteCount;
 use proto::COPIES_DEFAULT;
+use proto::account::owning_group;
 use proto::rights::{GRANTS_PER_BUCKET_MAX, GROUPS_MAX, GROUPS_PER_USER_MAX, KEYS_PER_USER_MAX};
 
 use super::current::CurrentState;
@@ -32,10 +33,16 @@ pub(super) fn plan(
     for user in &desired.users {
         steps.push(planner.plan_user(user, caller).map_err(|reason| invalid_entry(file, &user.name, reason))?);
     }
+    // A group must exist before it gets a bucket, and must have its members by then (P9).
+    let owners = desired.owning_groups();
+    let is_owner = |group: &&DesiredGroup| owners.contains(&group.name.value);
+    for group in desired.groups.iter().filter(is_owner) {
+        steps.push(planner.plan_group(group).map_err(|reason| invalid_entry(file, &group.name, &reason))?);
+    }
     for bucket in &desired.buckets {
         steps.push(planner.plan_bucket(bucket).map_err(|reason| invalid_entry(file, &bucket.name, &reason))?);
     }
-    for group in &desired.groups {
+    for group in desired.groups.iter().filter(|group| !is_owner(group)) {
         steps.push(planner.plan_group(group).map_err(|reason| invalid_entry(file, &group.name, &reason))?);
     }
     for grant in &desired.grants {
@@ -154,14 +161,20 @@ impl<'a> Planner<'a> {
         Ok(Step::new(Kind::Bucket { config: Box::new(config), comes_with_user }, name, known.is_some(), changes))
     }
 
-    /// Charges a bucket of `bytes` to the user `to` instead of `from`.
+    /// Charges a bucket of `bytes` to the owner `to` instead of `from`. Groups have no quota.
     fn assign_bucket(&mut self, from: Option<&String>, to: &str, bytes: u64) -> Result<(), String> {
-        let new = self.account(to)?;
-        new.used_bytes = new.used_bytes.saturating_add(bytes);
-        if bytes > 0 && new.quota.is_some_and(|quota| new.used_bytes > quota.get()) {
-            return Err(format!("the bucket does not fit into the quota of {to}"));
+        if let Some(group) = owning_group(to) {
+            if !self.groups.contains(group) {
+                return Err(format!("there is no group {group:?}"));
+            }
+        } else {
+            let new = self.account(to)?;
+            new.used_bytes = new.used_bytes.saturating_add(bytes);
+            if bytes > 0 && new.quota.is_some_and(|quota| new.used_bytes > quota.get()) {
+                return Err(format!("the bucket does not fit into the quota of {to}"));
+            }
         }
-        if let Some(from) = from {
+        if let Some(from) = from.filter(|from| owning_group(from).is_none()) {
             let old = self.account(from)?;
             old.used_bytes = old.used_bytes.saturating_sub(bytes);
         }
@@ -355,6 +368,20 @@ users: [{name: eve, password_file: p}]";
     }
 
     #[test]
+    fn group_comes_before_the_bucket_that_it_owns() {
+        let text = "\
+buckets: [{name: new, owner: 'group:lab'}, {name: docs, owner: 'group:team'}]
+groups: [{name: other}, {name: lab}]";
+        let expected = [
+            "create     group lab",
+            "create     bucket new: owner group:lab",
+            "change     bucket docs: owner ada -> group:team",
+            "create     group other",
+        ];
+        assert_eq!(Vec::from_iter(plan_text(text).unwrap().iter().map(Step::line)), expected);
+    }
+
+    #[test]
     fn keys_are_created_replaced_and_revoked() {
         for (key, line) in [
             (
@@ -391,6 +418,7 @@ grants: [{path: /docs, group: team, rights: [read]}, {path: /docs, user: bob, ri
             ("users: [{name: bob}]\nbuckets: [{name: bob}]", "needs an owner"),
             ("users: [{name: bob, quota: 4}]\nbuckets: [{name: docs, owner: bob}]", "quota of bob"),
             ("buckets: [{name: new, owner: eve}]", "no user"),
+            ("buckets: [{name: new, owner: 'group:ada'}]", "no group"),
             ("buckets: [{name: docs, clusters: 3}]", "clusters must be 1 to 2"),
             ("groups: [{name: team, members: [eve]}]", "no user"),
             ("grants: [{path: /docs, user: team, rights: read}]", "no user team"),

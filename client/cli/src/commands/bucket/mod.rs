@@ -24,6 +24,11 @@ use options::{BucketOptions, list_settings};
 
 /// Creates, lists, changes and deletes buckets.
 #[derive(Clone, Debug, clap::Subcommand)]
+#[command(after_help = "\
+Examples:
+  dbfs bucket create photos
+  dbfs bucket create genome --owner group:lab --quota 2TiB
+  dbfs bucket set photos --versioning on")]
 pub enum Verb {
     /// Creates a bucket (users may set quota, versioning, trash, links, public, snapshots and changes; admins the rest)
     Create(ConfigureArgs),
@@ -32,7 +37,7 @@ pub enum Verb {
     List,
     /// Changes buckets (admin; the owner may change its versioning, trash, links, public, snapshots and changes)
     Set(SetArgs),
-    /// Deletes a bucket and its grants (owner or admin)
+    /// Deletes a bucket and its grants (owner or admin; in a group's bucket, a member with `manage`)
     Delete(deletion::Args),
 }
 

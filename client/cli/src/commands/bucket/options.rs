@@ -55,8 +55,9 @@ macro_rules! options {
 }
 
 options! {
-    /// The owner, whose quota must have room for the content. A new bucket belongs to you by default
-    #[arg(long, value_name = "USER", value_parser = parse_name)]
+    /// A user, whose quota must have room for the content, or a group, whose members may list, read, write and delete.
+    /// A new bucket belongs to you by default
+    #[arg(long, value_name = "USER|group:NAME", value_parser = parse_name)]
     owner: Option<String> => owner, plain;
     /// The bucket's quota, for example 500GiB, or `none`. The owner's quota applies too. Existing files are kept
     #[arg(long, value_name = "SIZE")]
@@ -155,7 +156,7 @@ impl BucketOptions {
 
 /// The keys of the bucket in the example of `dbfs apply --help`.
 pub(crate) const EXAMPLE_KEYS: &str = "
-      owner: ada                     # needed to create the bucket
+      owner: ada                     # or group:NAME; needed to create the bucket
       quota: 100GiB                  # or none
       copies: 3
       clusters: 1                    # how many clusters store each file

@@ -2,13 +2,13 @@
 
 use client::kv::{DroppedStore, StoreInfo};
 use client::names::Role;
-use proto::account::check_name_of;
+use proto::account::{check_name_of, owning_group};
 use proto::error::ErrorCode;
 use serde_json::json;
 
 use super::show;
 use super::stores::require_login;
-use crate::commands::preflight::{parse_name, print_planned};
+use crate::commands::preflight::{parse_name, print_planned, require_group_manager};
 use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::failure::Failure;
@@ -67,7 +67,9 @@ pub(super) async fn drop(context: &Context, args: DropArgs) -> Result<(), Failur
         require_login(&connection)?;
         let store = store?;
         let caller = client.users().whoami().await?;
-        if caller.role != Role::Admin && caller.name != store.owner {
+        if owning_group(&store.owner).is_some() {
+            require_group_manager(client, name).await?;
+        } else if caller.role != Role::Admin && caller.name != store.owner {
             let message = format!("only the owner of store '{name}' or an administrator can drop it");
             return Err(Failure::of(ErrorCode::Denied, message));
         }

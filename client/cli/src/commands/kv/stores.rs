@@ -3,7 +3,7 @@
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use client::Client;
 use client::kv::{StoreInfo, StoreOptions, StoreState};
-use proto::account::check_name_of;
+use proto::account::{check_name_of, owning_group};
 use proto::error::ErrorCode;
 use proto::kv::SHARDS_MAX;
 
@@ -29,7 +29,7 @@ pub struct CreateArgs {
     /// The limit for keys and values, for example 10GiB. Each shard gets an equal part
     #[arg(long, value_name = "SIZE")]
     quota: Option<Quota>,
-    /// The owner; default: yourself
+    /// The owner: a user, or group:NAME; default: yourself
     #[arg(long, value_name = "USER", value_parser = parse_name)]
     owner: Option<String>,
     /// The cluster whose nodes hold the store; default: the supernodes choose
@@ -106,7 +106,10 @@ fn check_same_settings(existing: &StoreInfo, wanted: &StoreOptions) -> Result<()
 
 /// For a dry run, checks that the owner and the cluster exist, and that no bucket is called `name`.
 async fn check_new(client: &Client, name: &str, options: &StoreOptions) -> Result<(), Failure> {
-    preflight::require_users(client, options.owner.as_slice()).await?;
+    match options.owner.as_deref().and_then(owning_group) {
+        Some(group) => drop(preflight::find_group(client, group).await?),
+        None => preflight::require_users(client, options.owner.as_slice()).await?,
+    }
     if client.buckets().list().await?.iter().any(|bucket| bucket.name == name) {
         return Err(Failure::of(ErrorCode::BucketExists, format!("the bucket {name} already exists")));
     }

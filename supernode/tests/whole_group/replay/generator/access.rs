@@ -25,10 +25,10 @@ pub fn create_user(draw: &Draw, name: &str) -> Body {
 
 pub fn account(draw: &Draw) -> Body {
     let caller = draw.admin();
-    if let Some(user_id) = draw.row("SELECT user_id FROM users WHERE NOT enabled", []) {
+    if let Some(user_id) = draw.row("SELECT user_id FROM users WHERE NOT enabled AND name NOT GLOB 'group:*'", []) {
         return Body::SetUserEnabled(log::SetUserEnabled { caller, user_id, enabled: true });
     }
-    let user_id = draw.id("SELECT user_id FROM users WHERE user_id > 1", []);
+    let user_id = draw.id("SELECT user_id FROM users WHERE user_id > 1 AND name NOT GLOB 'group:*'", []);
     match draw.below(13) {
         0 => Body::SetUserEnabled(log::SetUserEnabled { caller, user_id, enabled: false }),
         1 => Body::SetRole(log::SetRole { caller, user_id, admin: draw.chance(20) }),

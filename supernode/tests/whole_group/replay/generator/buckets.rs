@@ -7,6 +7,7 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body;
 use proto::objects::v1::{SnapshotSchedule, Unit};
 
+use super::access::GROUP;
 use super::draw::{Draw, USERS, key_of};
 
 /// No quota, or one near the usage of the subject's bucket.
@@ -24,9 +25,13 @@ fn place(draw: &Draw) -> wire::Place {
     wire::Place { names: Vec::from_iter(name) }
 }
 
+fn owner(draw: &Draw) -> String {
+    if draw.chance(50) { format!("group:{GROUP}") } else { draw.unless_fault(draw.one_of(USERS), "nobody").to_owned() }
+}
+
 pub fn configure(draw: &Draw) -> Body {
     let config = BucketConfig {
-        owner: draw.maybe(5, || draw.unless_fault(draw.one_of(USERS), "nobody").to_owned()),
+        owner: draw.maybe(10, || draw.unless_fault(owner(draw), "group:nobody".to_owned())),
         quota_bytes: draw.maybe(30, || Limit { max: quota(draw) }),
         audit_reads: draw.maybe(3, || true),
         max_file_bytes: draw.maybe(20, || Limit { max: draw.maybe(40, || 50) }),

@@ -170,8 +170,11 @@ impl Draw {
         self.id("SELECT version_id FROM live WHERE path = ?1", [path])
     }
 
+    /// The user who owns the bucket of `path`, or else `ada`.
     pub fn owner_of(&self, path: &str) -> u64 {
-        self.row("SELECT owner FROM buckets WHERE name = ?1", [bucket_of(path)]).unwrap_or(2)
+        let query = "SELECT owner FROM buckets b JOIN users u ON user_id = owner
+            WHERE b.name = ?1 AND u.name NOT GLOB 'group:*'";
+        self.row(query, [bucket_of(path)]).unwrap_or(2)
     }
 
     pub fn owner_entries(&self) -> u64 {

@@ -1,0 +1,60 @@
+//! The owner of a bucket, which is a user or the account of a group.
+//!
+//! A group's members have [`Rights::OF_MEMBERS`] and see the usage. A member with a grant of `manage` at the bucket
+//! also deletes it, as an owner would.
+
+use common::ids::UserId;
+use consensus::level_of_tables;
+use proto::account::owning_group;
+use proto::rights::Rights;
+use rusqlite::Connection;
+
+use crate::core::permission::{Action, Caller, check};
+use crate::core::refusal::Refusal;
+use crate::model::access::user::{self, User};
+use crate::model::access::{by_key, group, rules};
+use crate::model::error::ApplyError;
+use crate::model::levels;
+use crate::model::upgrade::old_levels;
+
+/// The owner `USER` or `group:NAME`.
+/// Errors: `NotFound`.
+pub(crate) fn by_name(tables: &Connection, name: &str) -> Result<User, ApplyError> {
+    let Some(name) = group_in(tables, name)? else { return user::require_by_name(tables, name) };
+    let group = group::by_name(tables, name)?.ok_or_else(|| Refusal::no_group(name))?;
+    Ok(user::by_id(tables, group.id)?.ok_or_else(|| Refusal::no_group(name))?)
+}
+
+/// The owner `name` of a bucket that `caller` creates. An empty name means the caller. A member may not choose her
+/// group, because its buckets count against nobody's quota.
+pub(crate) fn of_new(tables: &Connection, caller: Caller, name: &str) -> Result<User, ApplyError> {
+    if group_in(tables, name)?.is_none() {
+        return user::account(tables, caller, name);
+    }
+    check(caller, Action::Administer("create buckets for groups"))?;
+    by_name(tables, name)
+}
+
+/// Below the level, `group:NAME` is refused as an unknown user (P12).
+fn group_in<'a>(tables: &Connection, name: &'a str) -> rusqlite::Result<Option<&'a str>> {
+    Ok(if level_of_tables(tables)? >= levels::GROUP_OWNERS { owning_group(name) } else { None })
+}
+
+/// Whether `caller` may see the usage and the quotas of the buckets of `owner` (P9).
+pub(crate) fn shows_usage_to(tables: &Connection, owner: UserId, caller: Caller) -> rusqlite::Result<bool> {
+    Ok(caller.controls(owner) || is_member(tables, owner, caller)?)
+}
+
+/// The user who counts as the owner when `caller` deletes the bucket `name` of `owner`.
+pub(crate) fn acting(tables: &Connection, caller: Caller, name: &str, owner: UserId) -> Result<UserId, ApplyError> {
+    let manages = is_member(tables, owner, caller)?
+        && rules::rights(tables, caller, &by_key::bucket_path(name)?)?.contains(Rights::MANAGE);
+    Ok(if manages { caller.id } else { owner })
+}
+
+/// Whether `owner` is a group of `caller`, who uses no access key.
+pub(super) fn is_member(tables: &Connection, owner: UserId, caller: Caller) -> rusqlite::Result<bool> {
+    Ok(caller.key.is_none()
+        && level_of_tables(tables)? >= old_levels::SHARING
+        && group::has_member(tables, owner, caller.id)?)
+}
