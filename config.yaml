@@ -111,7 +111,7 @@ supernode:
     # Only users with a verified email address in one of these domains may log in. With Google, the account must belong
     # to the domain's organization. Empty: all domains.
     allowed_domains: []
-    # Quota of new users. 0: no limit.
+    # Quota of new users. 0: that of `dbfs user defaults`.
     quota_bytes: 0 B
     # Longest lifetime of these users' new access keys and share links.
     key_lifetime_max: 30d

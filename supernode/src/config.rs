@@ -123,7 +123,7 @@ common::settings! {
         /// The domains whose users may log in. Empty: all domains.
         #[serde(deserialize_with = "deserialize_domains")]
         pub allowed_domains: Vec<String> = Vec::new(),
-        /// Quota of new users. 0: no limit.
+        /// Quota of new users. 0: that of `dbfs user defaults`.
         pub quota_bytes: ByteCount = ByteCount::new(0),
         /// Longest lifetime of these users' access keys and share links, which outlive an account at the provider.
         pub key_lifetime_max: Span = Span::seconds(30 * 24 * 3600),

@@ -189,6 +189,7 @@ const fn changes_something(command: &Command) -> bool {
         // A token that nobody reads is useless.
         | Command::Invite(_)
         | Command::Whoami
+        | Command::User(user::Verb::Defaults { quota: None, .. })
         | Command::Audit(_)
         | Command::Explain(_)
         | Command::Version => false,

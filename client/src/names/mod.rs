@@ -43,4 +43,4 @@ pub use sso::SsoAttempt;
 pub use sso_answer::SsoAnswer;
 pub(crate) use survey::Survey;
 pub use trash::TrashItem;
-pub use user::{Login, NewUser, Role, User};
+pub use user::{Login, NewUser, Role, User, UserDefaults};

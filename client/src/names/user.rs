@@ -68,7 +68,16 @@ pub struct NewUser {
     pub password: String,
     /// The user's permissions.
     pub role: Role,
-    /// The storage quota; `None` for no limit.
+    /// The storage quota. `None` selects that of the [`UserDefaults`], and `Some(None)` no limit.
+    pub quota: Option<Option<ByteCount>>,
+}
+
+/// The settings of users who are created without their own.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, ToSchema)]
+pub struct UserDefaults {
+    /// The storage quota of new users. Null if unlimited.
+    #[serde(rename = "quota_bytes", serialize_with = "json::bytes")]
+    #[schema(value_type = Option<u64>, required)]
     pub quota: Option<ByteCount>,
 }
 
@@ -136,13 +145,14 @@ impl Users<'_> {
             name: user.name,
             password: user.password,
             role: wire::UserRole::from(user.role).into(),
-            quota_bytes: user.quota.map(ByteCount::get),
+            quota_bytes: user.quota.flatten().map(ByteCount::get),
+            unlimited: user.quota == Some(None) && self.may_have_defaults().await?,
             password_hash: String::new(),
         };
         self.0.change_with(self.0.password_call_spec("create user"), request).await?.try_into()
     }
 
-    /// Admin: like [`Users::add`], but takes a password hash from another installation and sets no quota.
+    /// Admin: like [`Users::add`], but takes a password hash from another installation. The user has no quota.
     ///
     /// # Errors
     /// `Denied`, `Conflict` if the name is taken, `Invalid` for a bad name or a hash that DBFS did not compute.
@@ -151,9 +161,35 @@ impl Users<'_> {
             name: name.to_owned(),
             password_hash: password_hash.to_owned(),
             role: wire::UserRole::from(role).into(),
+            unlimited: self.may_have_defaults().await?,
             ..wire::CreateUserRequest::default()
         };
         self.0.change("import user", request).await?.try_into()
+    }
+
+    /// A supernode of the previous release would not recognize the retry of a request that has `unlimited` (P4).
+    async fn may_have_defaults(self) -> Result<bool, Error> {
+        self.0.0.has_new_level().await
+    }
+
+    /// Admin: returns the settings of new users.
+    ///
+    /// # Errors
+    /// `Denied`.
+    pub async fn defaults(self) -> Result<UserDefaults, Error> {
+        let request = wire::ListUsersRequest { defaults: true, ..wire::ListUsersRequest::default() };
+        let reply = self.0.read("read user defaults", request).await?;
+        Ok(UserDefaults { quota: reply.default_quota_bytes.map(ByteCount::new) })
+    }
+
+    /// Admin: replaces the settings of new users, including those of single sign-on. Existing users are unchanged.
+    ///
+    /// # Errors
+    /// `Denied`.
+    pub async fn set_defaults(self, defaults: UserDefaults) -> Result<(), Error> {
+        self.0.0.require_new_level("default quotas").await?;
+        let request = proto::access::v1::SetUserDefaultsRequest { quota_bytes: defaults.quota.map(ByteCount::get) };
+        self.0.change("set user defaults", request).await.map(drop)
     }
 
     /// Admin: removes another user with their grants, group memberships and access keys. [`Users::plan_removal`] lists
@@ -175,7 +211,7 @@ impl Users<'_> {
         let mut names = BTreeSet::new();
         let mut page_token = String::new();
         loop {
-            let page = self.0.read("list users", wire::ListUsersRequest { page_token }).await?;
+            let page = self.0.read("list users", wire::ListUsersRequest { page_token, defaults: false }).await?;
             // A supernode of release 0.4.0 ignores the token, and repeats the first page.
             users.extend(page.users.into_iter().filter(|user| names.insert(user.name.clone())));
             page_token = page.next_page_token;

@@ -58,6 +58,7 @@ pub(crate) fn routes() -> OpenApiRouter<Gateway> {
         .routes(routes!(buckets::list_buckets, buckets::create_bucket))
         .routes(routes!(buckets::change_bucket, buckets::delete_bucket))
         .routes(routes!(users::list_users, users::create_user))
+        .routes(routes!(users::get_user_defaults, users::change_user_defaults))
         .routes(routes!(users::change_user, users::delete_user))
         .routes(routes!(users::plan_removal, users::hand_over_user))
         .routes(routes!(users::revoke_logins))

@@ -1,7 +1,7 @@
 //! Creates, lists, changes and removes users. Requests that contain a password do not implement `Debug`.
 
 use axum::http::{HeaderMap, StatusCode, header};
-use client::names::{self, Role};
+use client::names::{self, Role, UserDefaults};
 use client::removal::UserRemoval;
 use common::units::ByteCount;
 use proto::account::check_password;
@@ -48,8 +48,10 @@ pub(super) struct NewUser {
     password: String,
     /// Default: `user`.
     role: Option<Role>,
-    /// Default: unlimited.
-    quota_bytes: Option<u64>,
+    /// Null: no limit. Absent: the quota of `/api/v1/user-defaults`.
+    #[serde(default, deserialize_with = "nullable")]
+    #[schema(value_type = Option<u64>)]
+    quota_bytes: Option<Option<u64>>,
 }
 
 /// Creates a user and the bucket of the same name (admin).
@@ -60,9 +62,38 @@ pub(super) async fn create_user(caller: Caller, Json(new): Json<NewUser>) -> Res
         name: new.name,
         password: new.password,
         role: new.role.unwrap_or(Role::User),
-        quota: new.quota_bytes.map(ByteCount::new),
+        quota: new.quota_bytes.map(|quota| quota.map(ByteCount::new)),
     };
     Ok((StatusCode::CREATED, Json(caller.users().add(user).await?.into())))
+}
+
+/// Returns the settings of new users (admin).
+#[utoipa::path(get, path = "/api/v1/user-defaults", tag = "users",
+    responses((status = OK, description = "The defaults", body = UserDefaults)))]
+pub(super) async fn get_user_defaults(caller: Caller) -> Result<Json<UserDefaults>, Problem> {
+    Ok(Json(caller.users().defaults().await?))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct UserDefaultsChange {
+    /// Null removes the default quota.
+    #[serde(default, deserialize_with = "nullable")]
+    #[schema(value_type = Option<u64>, example = 1_000_000_000)]
+    quota_bytes: Option<Option<u64>>,
+}
+
+/// Changes the settings of new users (admin). Existing users are unchanged.
+#[utoipa::path(patch, path = "/api/v1/user-defaults", tag = "users", request_body = UserDefaultsChange,
+    responses((status = OK, description = "The new defaults", body = UserDefaults)))]
+pub(super) async fn change_user_defaults(
+    caller: Caller,
+    Json(change): Json<UserDefaultsChange>,
+) -> Result<Json<UserDefaults>, Problem> {
+    let quota = change.quota_bytes.ok_or_else(|| Problem::invalid("the request has no field to change"))?;
+    let defaults = UserDefaults { quota: quota.map(ByteCount::new) };
+    caller.users().set_defaults(defaults).await?;
+    Ok(Json(defaults))
 }
 
 /// Absent fields stay unchanged.

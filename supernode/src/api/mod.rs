@@ -256,6 +256,8 @@ calls! { Access in access {
     hand_over_user(HandOverUserRequest) = access::api::hand_over::handle in changes,
         audit "user.remove", public_read No, secrets [], retry replayed unless dry_run,
         needs HEIRS for "handovers of a user's files";
+    set_user_defaults(SetUserDefaultsRequest) = access::api::set_quota::set_default in changes,
+        audit "user.defaults", public_read No, secrets [], needs USER_DEFAULTS for "default quotas";
     create_group(CreateGroupRequest) = access::api::groups::create in changes,
         audit "group.create", public_read No, secrets [];
     delete_group(DeleteGroupRequest) = access::api::groups::delete in changes,

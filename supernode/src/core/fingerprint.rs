@@ -116,7 +116,7 @@ fn clear_proposed_values(change: &mut Change) {
         }
         Change::CreateBucket(_) | Change::UpdateBucket(_) | Change::DeleteBucket(_) => {}
         Change::RemoveUser(_) | Change::HandOverUser(_) | Change::RelinkUser(_) | Change::Grant(_) => {}
-        Change::CreateGroup(_) | Change::DeleteGroup(_) | Change::Members(_) => {}
+        Change::CreateGroup(_) | Change::DeleteGroup(_) | Change::Members(_) | Change::UserDefaults(_) => {}
         Change::RevokeKey(_) | Change::RevokeShare(_) | Change::CountDownload(_) => {}
         Change::UpdateStore(_) | Change::DropStore(_) | Change::RestoreStore(_) => {}
         Change::PurgeStore(_) | Change::KeepSurvivors(_) => {}

@@ -20,7 +20,7 @@ use crate::core::key_id::AccessKeyId;
 use crate::core::refusal::Refusal;
 use crate::core::user_name::Identity;
 use crate::model::access::expiry::DualTime;
-use crate::model::access::{access_key, key_details, revoke_keys};
+use crate::model::access::{access_key, key_details, revoke_keys, user_defaults};
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::audit_record::{bucket_event, key_id, limit};
 use crate::model::audit::event::{Event, Topic};
@@ -38,8 +38,11 @@ impl LogCommand for log::ChangeAccess {
         let (space, number, rights_loss) = change.as_ref().map_or((Adds, None, None), declare_change);
         let has_kind = matches!(change, Some(Change::Grant(grant)) if grant.kind != 0);
         let has_heir = matches!(change, Some(Change::HandOverUser(_)));
+        let sets_defaults = matches!(change, Some(Change::UserDefaults(_)));
         Declaration {
-            level: levels::needed_if(has_kind, levels::ENTRY_GRANTS).max(levels::needed_if(has_heir, levels::HEIRS)),
+            level: levels::needed_if(has_kind, levels::ENTRY_GRANTS)
+                .max(levels::needed_if(has_heir, levels::HEIRS))
+                .max(levels::needed_if(sets_defaults, levels::USER_DEFAULTS)),
             space,
             largest_number: largest(caller, [wall_millis, number.unwrap_or(0)]),
             audit: Audit::of(caller, move |at| {
@@ -66,6 +69,7 @@ impl LogCommand for log::ChangeAccess {
             Change::CreateGroup(name) => groups::create(at, caller, name)?,
             Change::DeleteGroup(name) => groups::delete(at, caller, name)?,
             Change::Members(members) => reply.changed = groups::change_members(at, caller, members)?,
+            Change::UserDefaults(it) => reply.changed = user_defaults::set(at.tables, caller, it.quota_bytes)?,
             Change::Grant(grant) if grant.to_everyone => reply.changed = public::change(at, caller, grant)?,
             Change::Grant(grant) => reply.changed = grants::change(at, caller, grant)?,
             Change::CreateKey(key) => {
@@ -104,6 +108,7 @@ fn declare_change(change: &Change) -> (SpaceUse, Option<u64>, Option<RightsLoss<
         Change::RelinkUser(_) | Change::DeleteGroup(_) => (Frees, None, anywhere),
         Change::CreateGroup(_) => (Adds, None, None),
         Change::Members(it) => (adds_if(!it.add.is_empty()), None, anywhere.filter(|_| !it.remove.is_empty())),
+        Change::UserDefaults(log::UserDefaults { quota_bytes }) => (Frees, *quota_bytes, None),
         Change::Grant(it) => (adds_if(it.add != 0), None, Some(RightsLoss::Below(&it.path))),
         // `access_keys.rs` checks the ids of keys and links, and caps their expiry.
         Change::CreateKey(_) => (Adds, None, None),
@@ -148,7 +153,7 @@ fn rpc_reply(
         }
         Change::HandOverUser(_) => Ok(Some(encode(&Changed { changed: changed.changed }))),
         Change::DeleteBucket(_) | Change::RemoveUser(_) | Change::RelinkUser(_) => Ok(proposed),
-        Change::CreateGroup(_) | Change::DeleteGroup(_) | Change::Members(_) => Ok(proposed),
+        Change::CreateGroup(_) | Change::DeleteGroup(_) | Change::Members(_) | Change::UserDefaults(_) => Ok(proposed),
         Change::Grant(_) | Change::RevokeKey(_) | Change::RevokeShare(_) => Ok(proposed),
         Change::ReplaceStore(_) | Change::DropStore(_) | Change::PurgeStore(_) | Change::KeepSurvivors(_) => {
             Ok(proposed)
@@ -190,6 +195,7 @@ fn describe(at: ApplyContext<'_>, change: &Change) -> rusqlite::Result<Event> {
             let detail = join_words([pair("add", &it.add.join(",")), pair("remove", &it.remove.join(","))]);
             of_group("group.members", &it.group, &detail)
         }
+        Change::UserDefaults(it) => Topic::Settings.event("user.defaults", "", "", &limit("quota", it.quota_bytes)),
         Change::Grant(it) => describe_grant(it),
         Change::CreateKey(it) => {
             let lifetime = it.lifetime_millis.map(|millis| format!("lifetime={}s", millis / 1000));

@@ -49,6 +49,8 @@ pub(crate) const FULL_RESTORES: FeatureLevel = PURGE_RULES;
 pub(crate) const ENTRY_GRANTS: FeatureLevel = PURGE_RULES;
 /// A group can own buckets.
 pub(crate) const GROUP_OWNERS: FeatureLevel = LEVEL_22;
+/// New users can have a default quota.
+pub(crate) const USER_DEFAULTS: FeatureLevel = LEVEL_22;
 /// An upload link stores a file under another name if its own is taken (P9).
 pub(crate) const FREE_NAMES: FeatureLevel = PURGE_RULES;
 /// A mount learns that content has become lost, even if it trusts its cache (P14).

@@ -20,8 +20,8 @@ use crate::access::apply::{create_user, groups};
 use crate::core::refusal::Refusal;
 use crate::core::user_name::Identity;
 use crate::model::access::group::{self, Group};
-use crate::model::access::revocation;
 use crate::model::access::user::{self, User};
+use crate::model::access::{revocation, user_defaults};
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::audit_log;
 use crate::model::audit::event::{Event, Topic};
@@ -87,7 +87,8 @@ impl LogCommand for log::SsoLogin {
 fn create(at: ApplyContext<'_>, command: &log::SsoLogin, identity: String) -> Result<User, ApplyError> {
     for name in names::of_user(&command.name, &identity) {
         if !create_user::is_taken(at.tables, &name)? {
-            let (quota_bytes, wall_millis) = (command.quota_bytes, command.wall_millis);
+            let quota_bytes = command.quota_bytes.or(user_defaults::quota_bytes(at.tables)?);
+            let wall_millis = command.wall_millis;
             let new = log::CreateUser { name, password_hash: identity, quota_bytes, wall_millis, ..Default::default() };
             let user = create_user::insert(at, &new)?;
             let detail = format!("user {}", Identity::of_login(command).describe());

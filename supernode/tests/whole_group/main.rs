@@ -25,4 +25,5 @@ mod sites;
 mod sso;
 mod stores;
 mod support;
+mod user_defaults;
 mod webhooks;

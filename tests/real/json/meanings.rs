@@ -46,6 +46,7 @@ pub(super) fn of_all_types() -> Vec<Meanings> {
         of::<client::overlay::ClusterLink>("cluster links: links."),
         of::<client::names::User>("whoami: "),
         of::<client::removal::UserRemoval>("user remove: "),
+        of::<client::names::UserDefaults>("user defaults: "),
         of::<client::buckets::BucketDetails>("bucket list: "),
         of::<client::access::Group>("group list: "),
         of::<client::access::Grant>("grant: "),

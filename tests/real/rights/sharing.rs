@@ -144,6 +144,7 @@ impl Sharing {
             "CreateBucket" => ask!(create_bucket(access::CreateBucketRequest { name, owner: user, quota_bytes: None })),
             "DeleteBucket" => ask!(delete_bucket(access::DeleteBucketRequest { name })),
             "RemoveUser" => ask!(remove_user(access::RemoveUserRequest { name })),
+            "SetUserDefaults" => ask!(set_user_defaults(access::SetUserDefaultsRequest::default())),
             "CreateGroup" => ask!(create_group(access::CreateGroupRequest { name: "team".to_owned() })),
             "DeleteGroup" => {
                 ask!(delete_group(access::DeleteGroupRequest { name: "doomed".to_owned() }))?;

@@ -1,7 +1,7 @@
 //! `dbfs user` and `dbfs whoami`: manage and show the users of the installation.
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use common::units::ByteCount;
+use proto::account::QUOTA_BYTES_MAX;
 use serde_json::json;
 
 use crate::commands::bucket::row::describe_breakdown;
@@ -14,7 +14,7 @@ use crate::output::json::WithExtra;
 use crate::secret;
 use client::Client;
 use client::buckets::UsageBreakdown;
-use client::names::{NewUser, Role, User};
+use client::names::{NewUser, Role, User, UserDefaults};
 use client::overlay::OwnLocation;
 
 /// Creates, lists, changes and removes users.
@@ -27,9 +27,9 @@ pub enum Verb {
         /// Grant all permissions
         #[arg(long)]
         admin: bool,
-        /// The storage quota, for example 500GiB
+        /// The storage quota, for example 500GiB, or `none`; default: that of `dbfs user defaults`
         #[arg(long, value_name = "SIZE")]
-        quota: Option<ByteCount>,
+        quota: Option<Quota>,
         /// Read the password from the first line of stdin
         #[arg(long)]
         password_stdin: bool,
@@ -47,6 +47,19 @@ pub enum Verb {
         /// admin or user. A former administrator has to log in again
         #[arg(long, value_name = "ROLE", value_parser = role_parser(), hide_possible_values = true)]
         role: Option<Role>,
+    },
+    /// Shows or sets the quota of new users, including those of single sign-on (admin)
+    #[command(after_help = "\
+Examples:
+  dbfs user defaults                 shows the default quota
+  dbfs user defaults --quota 100GiB  existing users keep their quotas")]
+    Defaults {
+        /// The storage quota, for example 100GiB, or `none`
+        #[arg(long, value_name = "SIZE")]
+        quota: Option<Quota>,
+        /// Print what would be done
+        #[arg(short = 'n', long, requires = "quota")]
+        dry_run: bool,
     },
     /// Changes your password or, as admin, any user's password. Revokes the user's other logins
     Passwd {
@@ -84,7 +97,7 @@ pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
         Verb::Add { name, admin, quota, password_stdin } => {
             let password = secret::new_password(context, &name, password_stdin).await?;
             let role = if admin { Role::Admin } else { Role::User };
-            let user = client.users().add(NewUser { name, password, role, quota }).await?;
+            let user = client.users().add(NewUser { name, password, role, quota: quota.map(|quota| quota.0) }).await?;
             if let Err(error) = note_numbered_bucket(context, client, &user.name).await {
                 tracing::debug!(%error, "cannot look up the bucket of the new user");
             }
@@ -113,6 +126,7 @@ pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
             }
             changed.ok_or_else(|| Failure::usage("nothing to change: use --quota or --role"))?
         }
+        Verb::Defaults { quota, dry_run } => return defaults(context, client, quota, dry_run).await,
         Verb::Passwd { name, password_stdin } => {
             let whose = name.as_deref().unwrap_or(&connection.user);
             let password = secret::new_password(context, whose, password_stdin).await?;
@@ -147,6 +161,24 @@ async fn note_numbered_bucket(context: &Context, client: &Client, name: &str) ->
         context.console.message(&text);
     }
     Ok(())
+}
+
+async fn defaults(context: &Context, client: &Client, quota: Option<Quota>, dry_run: bool) -> Result<(), Failure> {
+    let defaults = match quota {
+        None => client.users().defaults().await?,
+        Some(Quota(Some(size))) if size.get() > QUOTA_BYTES_MAX => {
+            return Err(Failure::usage("the quota is too large; write none for no limit"));
+        }
+        Some(quota) if dry_run => {
+            preflight::require_admin(client).await?;
+            return preflight::print_planned(&context.console, "", &format!("set the quota of new users to {quota}"));
+        }
+        Some(Quota(quota)) => {
+            client.users().set_defaults(UserDefaults { quota }).await?;
+            UserDefaults { quota }
+        }
+    };
+    context.console.answer(&defaults, || format!("quota of new users: {}", Quota(defaults.quota)))
 }
 
 fn role_parser() -> impl TypedValueParser<Value = Role> {

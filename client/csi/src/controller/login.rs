@@ -75,7 +75,8 @@ impl Credentials {
             result => return result,
         }
         let fallback = client.login(&self.user, &self.password).await?;
-        let user = NewUser { name: OWN_USER.to_owned(), password: password.to_owned(), role: Role::Admin, quota: None };
+        let user =
+            NewUser { name: OWN_USER.to_owned(), password: password.to_owned(), role: Role::Admin, quota: Some(None) };
         match client.users().add(user).await {
             Ok(_) => client.login(OWN_USER, password).await,
             Err(error) if error.error_code() == ErrorCode::UserExists => {

@@ -66,7 +66,7 @@ impl Volume {
         }
         // Nobody needs this password.
         let password = blake3::Hash::from_bytes(random.bytes()).to_hex().to_string();
-        let user = NewUser { name: name.to_owned(), password, role: Role::User, quota: None };
+        let user = NewUser { name: name.to_owned(), password, role: Role::User, quota: Some(None) };
         match self.client.users().add(user).await {
             Ok(_) => self.require_bucket().await,
             // An interrupted deletion has left the user.

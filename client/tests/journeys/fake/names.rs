@@ -163,7 +163,7 @@ impl Names for Supernode {
             let mut rest = state.accounts.iter().skip(position);
             let users = Vec::from_iter(rest.next().map(|account| account.user.clone()));
             let next_page_token = rest.next().map(|_| (position + 1).to_string()).unwrap_or_default();
-            Ok(ListUsersReply { users, next_page_token })
+            Ok(ListUsersReply { users, next_page_token, default_quota_bytes: None })
         })
         .await
     }

@@ -10,7 +10,7 @@
 use cli::output::failure::Failure;
 use client::access::{GrantKind, Grantee, Rights};
 use client::buckets::{BucketConfig, BucketDetails, ConfigureMode, Extensions, Place};
-use client::names::{Role, User};
+use client::names::{Role, User, UserDefaults};
 use common::units::ByteCount;
 use proto::account::owning_group;
 use proto::erasure::Code;
@@ -320,9 +320,21 @@ impl<'a> Accounts<'a> {
                 self.report.console.warn(&format!("bucket {name} was erasure-coded; code it again with `{command}`"));
             }
         }
+        self.set_default_quota()?;
         self.restrict()?;
         self.create_groups_and_grants()?;
         self.create_shares(shared)
+    }
+
+    /// Sets the default quota, unless the target has one.
+    fn set_default_quota(&self) -> Result<(), Failure> {
+        let users = || self.target.client.users();
+        let query = "SELECT quota_bytes FROM user_defaults WHERE quota_bytes IS NOT NULL ORDER BY id";
+        let quota = self.rows::<u64>("user_defaults", query)?.pop().map(ByteCount::new);
+        if quota.is_none() || self.target.wait(users().defaults())?.quota.is_some() {
+            return Ok(());
+        }
+        self.apply_change("the default quota", users().set_defaults(UserDefaults { quota }))
     }
 
     /// Sets the restrictions of buckets, except those that the target already has.

@@ -11,7 +11,7 @@ use crate::context::convert;
 use crate::context::login_session::LoginSession;
 use crate::context::memory::passwords::check_imported_hash;
 use crate::core::user_name::{check_name, check_password, is_identity};
-use crate::model::access::user;
+use crate::model::access::{user, user_defaults};
 
 pub(crate) async fn handle(call: Call, request: wire::CreateUserRequest) -> Result<wire::User, RpcError> {
     let context = &call.context;
@@ -30,12 +30,17 @@ pub(crate) async fn handle(call: Call, request: wire::CreateUserRequest) -> Resu
         check_password(&password)?;
         context.passwords.hash(password, Some(session.user_id())).await?
     };
+    // A retry is recognized by its request, so the default may differ between attempts.
+    let quota_bytes = match request.quota_bytes {
+        None if !request.unlimited => call.read(|tables| Ok(user_defaults::quota_bytes(tables)?)).await?,
+        given => given,
+    };
     let command = log::CreateUser {
         caller: Some(session.to_log_caller()),
         name: request.name.clone(),
         password_hash,
         admin,
-        quota_bytes: request.quota_bytes,
+        quota_bytes,
         wall_millis: context.clock.wall().as_millis(),
         bootstrap: false,
     };

@@ -9,7 +9,7 @@ use crate::context::convert;
 use crate::context::login_session::LoginSession;
 use crate::core::page;
 use crate::core::permission::{Action, check};
-use crate::model::access::user;
+use crate::model::access::{user, user_defaults};
 use crate::model::error::ApplyError;
 
 /// Clients of release 0.4.0 read only the first page, so it must not shrink.
@@ -19,6 +19,11 @@ pub(crate) async fn handle(call: Call, request: wire::ListUsersRequest) -> Resul
     let session = LoginSession::authenticate(&call).await?;
     let query = move |tables: &Connection| {
         let (own, caller) = session.user(tables)?;
+        if request.defaults {
+            check(caller, Action::Administer("see the default quota"))?;
+            let default_quota_bytes = user_defaults::quota_bytes(tables)?;
+            return Ok(wire::ListUsersReply { default_quota_bytes, ..Default::default() });
+        }
         // A caller who has lost the role since the first page must get an error, not a partial list.
         match check(caller, Action::Administer("list all users")) {
             Ok(()) => read_page(tables, &request.page_token),
@@ -34,7 +39,11 @@ pub(crate) async fn handle(call: Call, request: wire::ListUsersRequest) -> Resul
 fn read_page(tables: &Connection, token: &str) -> Result<wire::ListUsersReply, ApplyError> {
     let users = user::after(tables, &page::position(token)?.unwrap_or_default(), PAGE_USERS)?;
     let next_page_token = users.get(PAGE_USERS as usize - 1).map(|last| page::token(&last.name)).unwrap_or_default();
-    Ok(wire::ListUsersReply { users: users.iter().map(convert::user).collect(), next_page_token })
+    Ok(wire::ListUsersReply {
+        users: users.iter().map(convert::user).collect(),
+        next_page_token,
+        default_quota_bytes: None,
+    })
 }
 
 #[cfg(test)]

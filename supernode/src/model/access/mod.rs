@@ -21,3 +21,4 @@ pub(crate) mod share;
 pub(crate) mod share_pause;
 pub(crate) mod share_target;
 pub(crate) mod user;
+pub(crate) mod user_defaults;

@@ -38,6 +38,20 @@ fn log_in(bench: &mut TestGroup, subject: &str, name: &str) -> String {
     run(bench, login)
 }
 
+#[test]
+fn new_user_gets_the_default_quota_unless_the_login_has_one() {
+    let mut bench = TestGroup::new();
+    assert_eq!(log_in(&mut bench, "1", "early"), "early");
+    let defaults = || Change::UserDefaults(log::UserDefaults { quota_bytes: Some(5) });
+    assert_eq!(bench.change("ada", defaults()), "E_DENIED");
+    assert_eq!(bench.change("root", defaults()), "ok");
+    assert_eq!(log_in(&mut bench, "1", "early"), "early");
+    assert_eq!(log_in(&mut bench, "2", "late"), "late");
+    let configured = log::SsoLogin { quota_bytes: Some(9), ..login(&mut bench, "3", "own", &[]) };
+    assert_eq!(run(&mut bench, configured), "own");
+    assert_eq!(["early", "late", "own"].map(|name| bench.user(name).quota_bytes), [None, Some(5), Some(9)]);
+}
+
 fn groups_after_login(bench: &mut TestGroup, name: &str, claimed: &[&str]) -> Vec<String> {
     let login = login(bench, name, name, claimed);
     assert_eq!(run(bench, login), name);

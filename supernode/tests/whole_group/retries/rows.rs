@@ -87,6 +87,7 @@ async fn change_users(table: &mut Table) {
     table.row(message!(names::SetRoleRequest { user: "ada", role: names::UserRole::Admin })).await;
     table.row(message!(names::SetQuotaRequest { user: "ada", quota_bytes: 7 })).await;
     table.row(message!(names::LogoutRequest { user: "ada" })).await;
+    assert!(table.row(message!(access::SetUserDefaultsRequest { quota_bytes: 1 << 30 })).await.changed);
     table.as_root(message!(names::CreateUserRequest { name: "sso", password_hash: "sso:https://old 1" })).await;
     let identity = message!(access::Identity { user: "sso", issuer: "https://new", claim: "sub", subject: "1" });
     assert!(table.row(message!(access::RelinkUserRequest { identity })).await.changed);

@@ -141,6 +141,11 @@ const ACCOUNTS: &[Row] = &[
     ("GET session", "fffffff+", |_, _| read("session", "admin")),
     ("DELETE session", LOGIN, |_, _| change("session").logs_out(Caller)),
     ("GET users", "fffff+++", |_, _| read("users", "alice")),
+    ("GET user-defaults", ADMIN, |_, _| read("user-defaults", "quota_bytes")),
+    ("PATCH user-defaults", ADMIN, |all, _| {
+        all.team.change("PATCH user-defaults", json!({"quota_bytes": null}));
+        change("user-defaults").body(json!({"quota_bytes": 1 << 30})).with_list_probe("user-defaults", "null")
+    }),
     ("POST users", ADMIN, |_, name| {
         change("users").body(json!({"name": name, "password": PASSWORD})).with_list_probe("users", name)
     }),

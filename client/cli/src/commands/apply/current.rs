@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::Client;
 use client::access::{AccessKey, Grantee, Rights};
 use client::buckets::BucketDetails;
-use client::names::User;
+use client::names::{User, UserDefaults};
 use common::path::RemotePath;
 
 use super::desired::DesiredState;
@@ -17,6 +17,8 @@ use crate::transfer::destination;
 #[derive(Debug, Default)]
 pub(super) struct CurrentState {
     pub(super) users: BTreeMap<String, User>,
+    /// Read only if the input file lists users.
+    pub(super) defaults: UserDefaults,
     pub(super) buckets: BTreeMap<String, BucketDetails>,
     /// The members of each group. Empty unless [`DesiredState::uses_shared_access`] is true.
     pub(super) groups: BTreeMap<String, BTreeSet<String>>,
@@ -43,6 +45,9 @@ impl CurrentState {
             buckets: buckets.into_iter().map(|details| (details.name.clone(), details)).collect(),
             ..Self::default()
         };
+        if !desired.users.is_empty() {
+            current.defaults = client.users().defaults().await?;
+        }
         if desired.uses_shared_access() {
             let groups = client.groups().list(None).all().await?;
             current.groups = groups.into_iter().map(|group| (group.name, BTreeSet::from_iter(group.members))).collect();

@@ -91,8 +91,8 @@ async fn apply_user(client: &Client, step: &Step, password: Option<String>) -> R
         }
     }
     if let Some(password) = password {
-        let (role, quota) = (role.take().unwrap_or(Role::User), quota.take().flatten());
-        client.users().add(NewUser { name: name.clone(), password, role, quota }).await?;
+        let role = role.take().unwrap_or(Role::User);
+        client.users().add(NewUser { name: name.clone(), password, role, quota: quota.take() }).await?;
     }
     if let Some(role) = role {
         client.users().set_role(name, role).await?;

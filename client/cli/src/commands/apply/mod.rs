@@ -39,7 +39,7 @@ An example file with every key:
       password_file: ada.password    # read only when the user is created
       generate_password: true        # create password_file if it is missing
       role: admin                    # or user
-      quota: 500GiB                  # or none
+      quota: 500GiB                  # or none; initially that of `dbfs user defaults`
       enabled: true
   buckets:                           # a new user gets a bucket of the same name
     - name: projects{EXAMPLE_KEYS}

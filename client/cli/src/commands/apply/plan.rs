@@ -122,7 +122,8 @@ impl<'a> Planner<'a> {
             return Err("a new user gets a bucket of the same name, but that bucket already exists");
         }
         let (role, enabled) = known.map_or((Role::User, true), |known| (known.role, known.enabled));
-        let account = self.accounts.entry(name.clone()).or_default();
+        let new = Account { quota: self.current.defaults.quota, ..Account::default() };
+        let account = self.accounts.entry(name.clone()).or_insert(new);
         let changes = [
             user.role.filter(|to| *to != role).map(|to| Change::Role { from: role, to }),
             quota_change(account.quota, user.quota),
@@ -301,7 +302,7 @@ mod tests {
 
     /// Plans against an installation with the users `ada` and `bob`, the 5-byte bucket `docs`, and the group `team`,
     /// which may read `docs`. `ada` has the key `app`, the key `old` with an outdated secret, and the key `left` for
-    /// the deleted bucket `gone`.
+    /// the deleted bucket `gone`. The default quota is 4 bytes.
     fn plan_text(text: &str) -> Result<Vec<Step>, Failure> {
         let user = |name: &str| {
             let user = wire::User { name: name.to_owned(), single_sign_on: name == "bob", ..Default::default() };
@@ -324,6 +325,7 @@ mod tests {
             keys: [key("app", "/docs"), key("old", "/docs"), key("left", "/gone")].into(),
             other_secrets: ["old".to_owned()].into(),
             users: [user("ada"), user("bob")].into(),
+            defaults: client::names::UserDefaults { quota: Some(ByteCount::new(4)) },
             buckets: [("docs".to_owned(), docs.into())].into(),
             groups: [("team".to_owned(), ["ada".to_owned()].into())].into(),
             grants: [(("/docs".parse().unwrap(), Grantee::Group("team".to_owned())), Rights::READ)].into(),
@@ -365,6 +367,17 @@ users: [{name: eve, password_file: p}]";
         let changes = json!([{ "field": "rights", "from": ["read"], "to": [] }]);
         let last = json!({ "kind": "grant", "name": "/docs", "group": "team", "action": "change", "changes": changes });
         assert_eq!(json!(steps[6]), last);
+    }
+
+    #[test]
+    fn new_user_has_the_default_quota_unless_the_file_gives_one() {
+        let changes = |quota: &str| {
+            plan_text(&format!("users: [{{name: eve, password_file: p{quota}}}]")).unwrap().remove(0).changes
+        };
+        assert!(changes("").is_empty());
+        assert_eq!(changes(", quota: none"), [Change::QuotaBytes { from: Some(4), to: None }]);
+        let text = "users: [{name: eve, password_file: p}]\nbuckets: [{name: docs, owner: eve}]";
+        assert!(plan_text(text).unwrap_err().message.contains("quota of eve"));
     }
 
     #[test]

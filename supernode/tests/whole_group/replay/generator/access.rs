@@ -104,7 +104,7 @@ fn share(draw: &Draw) -> Change {
 fn administer(draw: &Draw) -> Change {
     let name = draw.bucket().to_owned();
     let user = draw.one_of(USERS).to_owned();
-    match draw.below(13) {
+    match draw.below(14) {
         0..3 => Change::CreateBucket(log::CreateBucket { name, owner: user, quota_bytes: None }),
         3..5 => Change::DeleteBucket(draw.one_of([name, "team".to_owned()])),
         5 => Change::CreateGroup(GROUP.to_owned()),
@@ -117,6 +117,7 @@ fn administer(draw: &Draw) -> Change {
                 heir: user,
             }),
         ]),
+        8 => Change::UserDefaults(log::UserDefaults { quota_bytes: draw.maybe(70, || draw.below(300)) }),
         _ => Change::UpdateBucket(log::UpdateBucket {
             name,
             owner: draw.maybe(10, || user),
