@@ -73,6 +73,8 @@ fn overwrites_never_fill_small_disks_and_the_reported_room_fits() {
         let is_reclaimed = |it: &Value| bytes(it, "reclaiming") == 0 && bytes(it, "redundancy") < redundancy_max;
         space().filter(|it| bytes(it, "trash") == FILE_BYTES && is_reclaimed(it))
     });
+    assert_eq!(settled["largest_trash"][0]["empty_command"], "dbfs trash empty /other", "{settled}");
+    assert_eq!(installation.run(["trash", "list", "/other", "--by", "user", "--json"]).ok().json()["user"], "admin");
     let parts = ["file", "history", "trash", "snapshot", "part", "redundancy", "reclaiming", "metadata"];
     let sum: u64 = parts.iter().map(|part| bytes(&settled, part)).sum();
     assert_eq!(sum - bytes(&settled, "saved"), bytes(&settled, "used"));
@@ -88,6 +90,7 @@ fn overwrites_never_fill_small_disks_and_the_reported_room_fits() {
         until("the report of the upload", || space().filter(|it| bytes(it, "room") <= room_max));
     };
     assert!(refusal.code == 7 && refusal.err.contains("of current files"), "{}", refusal.err);
+    assert!(refusal.err.contains("`dbfs trash empty /other`"), "{}", refusal.err);
     assert!(
         bytes(&settled, "room").abs_diff(count * FILE_BYTES) <= bytes(&settled, "room") / 10,
         "{count} files, then {}: {settled}",

@@ -17,5 +17,9 @@ pub(super) fn refused_writes(refused: &RefusedWrites) -> Problem {
         "a write to bucket {bucket} was refused {age} ago for lack of room: its trash holds {trash}, which that \
          writer may not purge"
     );
-    Problem::new(Health::Healthy, text, "run `dbfs trash empty`, add room, or give the writer the right `delete`")
+    Problem::new(
+        Health::Healthy,
+        text,
+        "run `dbfs trash empty /BUCKET`, add room, or give the writer the right `delete`",
+    )
 }

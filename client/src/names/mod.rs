@@ -27,8 +27,8 @@ pub use crate::model::{
     NodeInfo, NodeState, Repair, RepairStep, Replication, VotePolicy,
 };
 pub use crate::status::{
-    BrokenLink, DomainKind, FailureDomain, LimitingDisk, LinkPort, PatchStatus, ProcessKind, Report, Safety,
-    SnapshotStatus, SpaceStatus,
+    BrokenLink, BucketTrash, DomainKind, FailureDomain, LimitingDisk, LinkPort, PatchStatus, ProcessKind, Report,
+    Safety, SnapshotStatus, SpaceStatus,
 };
 pub use browse::{BrowseOptions, ListOrder, SearchOptions};
 pub use damage::{DamageReport, DamageState, DamagedCopy};

@@ -38,6 +38,10 @@ pub struct TrashItem {
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "json::bytes")]
     #[schema(value_type = u64)]
     pub size: Option<ByteCount>,
+    /// For a file, the user who wrote it, or that user's heir. Absent if that user was removed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String)]
+    pub owner: Option<String>,
     /// The time since the deletion or replacement.
     #[serde(rename = "trashed_ago_millis", serialize_with = "json::millis")]
     #[schema(value_type = u64)]
@@ -79,6 +83,7 @@ impl TryFrom<wire::Item> for TrashItem {
             path,
             version: item.version.filter(|_| is_file).map(VersionId::new),
             size: item.size.filter(|_| is_file).map(ByteCount::new),
+            owner: Some(item.owner).filter(|name| !name.is_empty()),
             trashed_ago: Duration::from_millis(item.trashed_ago_millis),
             due_in: Duration::from_millis(item.due_in_millis),
             inside: Some(item.inside).filter(|path| !path.is_empty()),

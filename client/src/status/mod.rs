@@ -16,4 +16,4 @@ pub use domains::{DomainKind, FailureDomain};
 pub use links::{BrokenLink, LinkPort, ProcessKind};
 pub use report::{PatchStatus, Report, Safety, SnapshotStatus};
 pub use servers::members;
-pub use space::{LimitingDisk, SpaceStatus};
+pub use space::{BucketTrash, LimitingDisk, SpaceStatus};

@@ -23,6 +23,8 @@ pub struct SpaceStatus {
     pub history_bytes: u64,
     /// Deleted and replaced files in the trash.
     pub trash_bytes: u64,
+    /// The five buckets with the most trash, largest first. Empty for non-administrators.
+    pub largest_trash: Vec<BucketTrash>,
     /// Versions that only snapshots hold.
     pub snapshot_bytes: u64,
     /// The parts of unfinished multipart uploads.
@@ -35,6 +37,26 @@ pub struct SpaceStatus {
     pub metadata_bytes: u64,
     /// Content that takes no space on chunk disks: holes, shared content, small files and files in tiers.
     pub saved_bytes: u64,
+}
+
+/// The trash of one bucket.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct BucketTrash {
+    /// The bucket's name.
+    pub bucket: String,
+    /// The bucket's owner: a user, or `group:NAME`.
+    pub owner: String,
+    /// The deleted and replaced files in its trash.
+    pub trash_bytes: u64,
+    /// The command that deletes these files permanently.
+    pub empty_command: String,
+}
+
+impl From<wire::BucketTrash> for BucketTrash {
+    fn from(wire::BucketTrash { bucket, owner, trash_bytes }: wire::BucketTrash) -> Self {
+        Self { empty_command: format!("dbfs trash empty /{bucket}"), bucket, owner, trash_bytes }
+    }
 }
 
 /// The disk that limits the room.
@@ -67,6 +89,7 @@ impl From<wire::SpaceStatus> for SpaceStatus {
             file_bytes: wire.file_bytes,
             history_bytes: wire.history_bytes,
             trash_bytes: wire.trash_bytes,
+            largest_trash: wire.largest_trash.into_iter().map(BucketTrash::from).collect(),
             snapshot_bytes: wire.snapshot_bytes,
             part_bytes: wire.part_bytes,
             redundancy_bytes: wire.redundancy_bytes,

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use common::error::Kind;
 use common::path::RemotePath;
+use common::units::ByteCount;
 use proto::error::{ErrorCode, RpcError};
+use proto::names::v1::BucketTrash;
 use proto::rights::Rights;
 use rusqlite::Connection;
 use server::admission::busy;
@@ -14,14 +16,16 @@ use super::debts::Debts;
 use crate::context::Context;
 use crate::context::login_session::LoginSession;
 use crate::context::memory::cluster_reports::ReportView;
+use crate::core::permission::{Action, check};
 use crate::core::placement::FILE_BYTES_MIN;
 use crate::core::pressure::Verdict;
 use crate::core::quota::TRASH_WITHOUT_RIGHT;
 use crate::core::refusal::Refusal;
 use crate::core::room;
 use crate::model::access::{rules, user};
-use crate::model::buckets::bucket;
+use crate::model::buckets::{bucket, owner, usage};
 use crate::model::clusters::allowed::AllowedClusters;
+use crate::model::error::ApplyError;
 use crate::model::trash::purger::Scope;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -63,9 +67,12 @@ pub(crate) async fn refuse_upload(
         let scope = Scope::of_writer(tables, caller, &permit.bucket, &path)?;
         let size_bytes = size_hint.unwrap_or(FILE_BYTES_MIN);
         let decided = Debts::of(&leader, tables).record_refusal(&permit.bucket, &scope, size_bytes)?;
-        Ok(decided.map(|(verdict, usage)| (permit, scope, verdict, usage)))
+        let shows_usage = owner::shows_usage_to(tables, permit.bucket.owner, caller)?;
+        Ok(decided.map(|(verdict, usage)| (shows_usage, scope, verdict, usage)))
     };
-    let Some((permit, scope, verdict, usage)) = context.read_local(inspect).await? else { return Ok(refusal.into()) };
+    let Some((shows_usage, scope, verdict, usage)) = context.read_local(inspect).await? else {
+        return Ok(refusal.into());
+    };
     context.purge_due.notify_one();
     let trash = if scope == Scope::Bucket { "trash that this write cannot purge" } else { TRASH_WITHOUT_RIGHT };
     let full = |message: String| RpcError::new(Kind::Full, ErrorCode::NoSpace, message);
@@ -78,10 +85,55 @@ pub(crate) async fn refuse_upload(
                 .hint(format!("try again in {minutes} min, when its undo window has ended"))
         }
         // The usage is hidden from those who write through a grant or an access key (P9).
-        Verdict::Full if permit.delegated => full(format!(
+        Verdict::Full if !shows_usage => full(format!(
             "{message}: the space is held by files, earlier versions, snapshots and {trash}"
         ))
         .hint("ask the bucket's owner or an administrator to free space; `dbfs status` shows them what holds it"),
-        Verdict::Full => full(format!("{message}; the bucket holds {}", usage.describe())).hint(refusal.hint_text()),
+        Verdict::Full => {
+            let hint = context.scan_local(move |tables| trash_hint(tables, session)).await?;
+            full(format!("{message}; the bucket holds {}", usage.describe()))
+                .hint(hint.unwrap_or_else(|| refusal.hint_text().to_owned()))
+        }
     })
+}
+
+/// Tells an administrator whose trash holds the space. `None` for other callers (P9), and without any trash.
+fn trash_hint(tables: &Connection, session: LoginSession) -> Result<Option<String>, ApplyError> {
+    if check(session.caller(tables)?, Action::Administer("see the usage of other users")).is_err() {
+        return Ok(None);
+    }
+    Ok(describe_trash(&usage::largest_trash(tables)?))
+}
+
+fn describe_trash(largest: &[BucketTrash]) -> Option<String> {
+    let first = &largest.first()?.bucket;
+    let describe =
+        |it: &BucketTrash| format!("{} in /{} (owner {})", ByteCount::new(it.trash_bytes), it.bucket, it.owner);
+    let holders = Vec::from_iter(largest.iter().map(describe)).join(", ");
+    Some(format!(
+        "the trash holds {holders}; free it with `dbfs trash empty /{first}`, or delete files, or add disks or a cluster"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::fixture::{TestGroup, ok};
+
+    #[test]
+    fn hint_names_the_buckets_with_the_most_trash() {
+        let mut group = TestGroup::new();
+        group.put("root", "/root/kept");
+        assert_eq!(describe_trash(&usage::largest_trash(&group.tables).unwrap()), None);
+        ok(group.create_bucket("bob", "scratch"));
+        for path in ["/ada/a", "/scratch/d/a", "/scratch/d/b"] {
+            group.put("root", path);
+        }
+        ok(group.delete("ada", "/ada/a", false));
+        ok(group.delete("bob", "/scratch/d", true));
+        let hint = describe_trash(&usage::largest_trash(&group.tables).unwrap()).unwrap();
+        let expected = "the trash holds 200 B in /scratch (owner bob), 100 B in /ada (owner ada); \
+                        free it with `dbfs trash empty /scratch`";
+        assert!(hint.starts_with(expected), "{hint}");
+    }
 }

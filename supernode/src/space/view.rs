@@ -3,7 +3,7 @@
 //! Invariants: the parts add up to the used space. Only administrators get exact figures of the disks (P9).
 
 use proto::error::RpcError;
-use proto::names::v1::{ClusterStatus, LimitingDisk, RefusedWrites, SpaceStatus};
+use proto::names::v1::{BucketTrash, ClusterStatus, LimitingDisk, RefusedWrites, SpaceStatus};
 use proto::rights::Rights;
 use raft_server::row;
 use rusqlite::Connection;
@@ -18,28 +18,29 @@ use crate::model::buckets::{bucket, owner, usage};
 use crate::model::clusters::allowed::AllowedClusters;
 
 /// The part of the view that comes from the tables.
-#[derive(Clone, Copy)]
 pub(crate) struct Rows {
     usage: Usage,
     /// The size of one supernode's tables. Only for administrators.
     database_bytes: Option<u64>,
+    /// Only for administrators.
+    largest_trash: Vec<BucketTrash>,
 }
 
 impl Rows {
     /// Returns `None` if `caller` may not write.
     pub(crate) fn read(tables: &Connection, caller: Caller) -> rusqlite::Result<Option<Self>> {
         if check(caller, Action::Administer("see the usage of other users")).is_ok() {
-            return Self::of_installation(tables).map(Some);
+            return Ok(Some(Self { largest_trash: usage::largest_trash(tables)?, ..Self::of_installation(tables)? }));
         }
         // A caller with an access key sees no usage.
         let own = if caller.controls(caller.id) { usage::total(tables, Some(caller.id))? } else { Usage::default() };
         let may_write = rules::key_scope(tables, caller)?.1.contains(Rights::WRITE);
-        Ok(may_write.then_some(Self { usage: own, database_bytes: None }))
+        Ok(may_write.then_some(Self { usage: own, database_bytes: None, largest_trash: Vec::new() }))
     }
 
     pub(crate) fn of_installation(tables: &Connection) -> rusqlite::Result<Self> {
         let usage = usage::total(tables, None)?;
-        Ok(Self { usage, database_bytes: Some(row::database_bytes(tables)?) })
+        Ok(Self { usage, database_bytes: Some(row::database_bytes(tables)?), largest_trash: Vec::new() })
     }
 
     pub(crate) fn status(self, context: &Context) -> Option<SpaceStatus> {
@@ -73,6 +74,7 @@ impl Rows {
             sum(|it| it.space.unwrap_or_default().metadata_bytes).saturating_add(database_bytes * supernodes);
         SpaceStatus {
             limit: limiting_disk(clusters),
+            largest_trash: self.largest_trash,
             used_bytes: on_disks.saturating_add(metadata_bytes),
             redundancy_bytes: (on_disks - reclaiming_bytes).saturating_sub(first_copies),
             reclaiming_bytes,

@@ -14,7 +14,7 @@ use crate::core::tense::{Series, Tense};
 use crate::files::read::list::listable;
 use crate::model::access::grant::prefix_of;
 use crate::model::access::past::PastRights;
-use crate::model::access::rules;
+use crate::model::access::{heirs, rules, user};
 use crate::model::buckets::bucket;
 use crate::model::error::ApplyError;
 use crate::model::names::slot;
@@ -50,6 +50,8 @@ pub(crate) struct ListedItem {
     pub(crate) merges: bool,
     pub(crate) version: Option<VersionId>,
     pub(crate) size_bytes: Option<u64>,
+    /// Empty for a directory, and if the file's owner was removed.
+    pub(crate) owner: String,
     pub(crate) is_lost: bool,
     pub(crate) hold: Option<Hold>,
     pub(crate) is_overdue: bool,
@@ -174,14 +176,15 @@ fn describe(
     part: Option<String>,
     now: ClusterTime,
 ) -> rusqlite::Result<ListedItem> {
-    let (version, size_bytes) = match content {
-        Content::Version(id) => (Some(id), version::by_id(connection, id)?.map(|version| version.size_bytes)),
-        Content::Directory(_) => (None, None),
-    };
+    let version = content.version();
+    let row = version.map(|id| version::by_id(connection, id)).transpose()?.flatten();
+    let size_bytes = row.as_ref().map(|row| row.size_bytes);
+    let owner = row.map(|row| user::by_id(connection, heirs::owner(connection, row.user)?)).transpose()?.flatten();
+    let owner = owner.map(|user| user.name).unwrap_or_default();
     let is_lost = version.map(|id| loss::of_version(connection, id)).transpose()?.flatten().is_some();
     let hold = safeguard::find_hold(connection, Target::TrashItem(&item))?;
     let is_overdue = is_overdue(connection, &item, now)?;
-    Ok(ListedItem { item, part, merges: false, version, size_bytes, is_lost, hold, is_overdue })
+    Ok(ListedItem { item, part, merges: false, version, size_bytes, owner, is_lost, hold, is_overdue })
 }
 
 fn would_merge(connection: &Connection, listed: &ListedItem, content: Content) -> rusqlite::Result<bool> {

@@ -57,6 +57,7 @@ pub(super) const SUCCESSES: &[(&str, &[&str])] = &[
     ("delete --dry-run", &["delete", "-n", "/admin/f"]),
     ("delete", &["delete", "/admin/f", "/admin/d/g"]),
     ("trash list", &["trash", "list"]),
+    ("trash list --by user", &["trash", "list", "--by", "user"]),
     ("trash restore --dry-run", &["trash", "restore", "-n", "/admin/f"]),
     ("trash restore", &["trash", "restore", "/admin/f"]),
     ("trash empty --dry-run", &["trash", "empty", "-n", "/admin/d"]),

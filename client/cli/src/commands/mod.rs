@@ -51,6 +51,7 @@ pub mod sync;
 pub mod tier;
 pub(crate) mod top;
 pub(crate) mod trash;
+mod trash_owners;
 pub(crate) mod update;
 pub(crate) mod upload;
 pub(crate) mod user;

@@ -10,7 +10,7 @@ use prost::Message;
 use proto::error::ErrorCode;
 use serde_json::json;
 
-use crate::commands::list;
+use crate::commands::{list, trash_owners};
 use crate::connection::Connection;
 use crate::context::Context;
 use crate::output::console::{Colour, Console};
@@ -38,6 +38,7 @@ const SHOWN_MAX: usize = 20;
 Examples:
   dbfs trash list                        your own trash, newest first
   dbfs trash list -r /admin/old          the content of a deleted directory
+  dbfs trash list /lab --by user         whose files hold the space
   dbfs trash restore /admin/report.pdf   the newest item of this path
   dbfs trash restore '/admin/logs/**'    a pattern in quotes
   dbfs trash restore 42 --to /admin/old  by the ID that the list shows
@@ -57,6 +58,9 @@ pub enum Verb {
         /// Also list the content of deleted directories
         #[arg(short, long)]
         recursive: bool,
+        /// Print the size and the number of each user's files instead, including those in deleted directories
+        #[arg(long, value_name = "KEY", value_parser = ["user"])]
+        by: Option<String>,
     },
     /// Restores items to their original path, or to another one in the same bucket
     Restore(RestoreArgs),
@@ -87,7 +91,7 @@ pub struct RestoreArgs {
 
 pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
     match verb {
-        Verb::List { path, recursive } => {
+        Verb::List { path, recursive, by } => {
             let remote = path.as_deref().map(str::parse::<Remote>).transpose()?;
             let profile = remote.as_ref().and_then(|remote| remote.profile.as_deref());
             let connection = context.connection(profile).await?;
@@ -95,6 +99,9 @@ pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
                 Some(remote) => vec![remote.path.clone()],
                 None => list::default_paths(context, &connection).await?,
             };
+            if by.is_some() {
+                return trash_owners::print(&context.console, &connection.client, &paths).await;
+            }
             let mut is_first = true;
             let next = if recursive { WalkControl::Descend } else { WalkControl::Skip };
             let mut print =
@@ -111,7 +118,7 @@ pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
 
 fn print_entry(console: &Console, item: &TrashItem, is_first: bool) -> Result<(), Failure> {
     if is_first && console.is_screen() && !console.is_json() {
-        let header = terminal_row(["ID", "SIZE", "DELETED", "EXPIRES IN", "PATH"]);
+        let header = terminal_row(["ID", "SIZE", "DELETED", "EXPIRES IN", "OWNER", "PATH"]);
         console.line(&console.paint_out(Colour::Bold, &header))?;
     }
     console.item(item, || {
@@ -127,11 +134,12 @@ fn print_entry(console: &Console, item: &TrashItem, is_first: bool) -> Result<()
             Some(reason) => format!("{path}  (held: {})", describe_hold(reason)),
             None => path,
         };
+        let owner = console.name_out(item.owner.as_deref().unwrap_or("-"));
         if console.is_screen() {
             let (id, ago) = (item.id.to_string(), format!("{ago} ago"));
-            return terminal_row([id.as_str(), size.as_str(), ago.as_str(), left.as_str(), path.as_str()]);
+            return terminal_row([&id, &size, &ago, &left, &owner, &path].map(String::as_str));
         }
-        format!("{:>8}  {size:>10}  deleted {ago} ago, kept for {left}  {path}", item.id)
+        format!("{:>8}  {size:>10}  deleted {ago} ago, kept for {left}  {owner}  {path}", item.id)
     })
 }
 
@@ -173,8 +181,8 @@ async fn preview_emptying(
 }
 
 /// Formats a row of the listing for a terminal. The widths are fixed, because items are printed as they arrive.
-fn terminal_row([id, size, deleted, expires, path]: [&str; 5]) -> String {
-    format!("{id:>8}  {size:>10}  {deleted:>12}  {expires:>10}  {path}")
+fn terminal_row([id, size, deleted, expires, owner, path]: [&str; 6]) -> String {
+    format!("{id:>8}  {size:>10}  {deleted:>12}  {expires:>10}  {owner:<12}  {path}")
 }
 
 /// Whether the trash has items whose original path is `path` or is below it.

@@ -10,8 +10,8 @@ const NAME: &str = "[name]";
 /// Lower-case suffixes of keys whose values are secrets.
 const SECRET_KEYS: [&str; 9] =
     ["password", "passwd", "secret", "token", "ticket", "grant", "key", "authorization", "credentials"];
-/// Keys whose values are names of users.
-const NAME_KEYS: [&str; 4] = ["user", "owner", "bucket", "caller"];
+/// Keys whose values contain names of users or buckets.
+const NAME_KEYS: [&str; 5] = ["user", "owner", "bucket", "caller", "empty_command"];
 /// A word of at least this length with upper case, lower case and digits is treated as a key or token.
 const RANDOM_LENGTH_MIN: usize = 32;
 

@@ -43,10 +43,14 @@ const SMALL: &[&str] = &[
 ];
 /// Statements for status reports, metrics and limits. They read a bounded number of rows per user or group, which is
 /// acceptable because only administrators create users and groups.
-const OF_ALL_USERS: [&str; 18] = [
+const OF_ALL_USERS: [&str; 19] = [
     "SELECT coalesce(sum(bytes_below), 0) FROM buckets CROSS JOIN directories USING (directory_id)",
     "SELECT coalesce(sum(history_bytes), 0) FROM bucket_usage",
     "SELECT coalesce(sum(part_bytes), 0) FROM bucket_usage",
+    "SELECT b.name, u.name, x.used_bytes - bytes_below - history_bytes - part_bytes - snapshot_bytes AS trash_bytes \
+     FROM buckets b CROSS JOIN bucket_details x USING (bucket_id) CROSS JOIN bucket_usage USING (bucket_id) \
+     CROSS JOIN directories USING (directory_id) CROSS JOIN users u ON u.user_id = b.owner \
+     WHERE trash_bytes > 0 ORDER BY trash_bytes DESC, b.name LIMIT ?1",
     "SELECT * FROM change_feeds ORDER BY bucket_id",
     "SELECT count(name) FROM snapshots",
     "SELECT coalesce(sum(snapshot_bytes), 0) FROM bucket_usage",

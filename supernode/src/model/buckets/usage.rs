@@ -5,6 +5,7 @@
 
 use common::ids::{BucketId, UserId};
 use consensus::level_of_tables;
+use proto::names::v1::BucketTrash;
 use proto::objects::v1::BucketSettings;
 use raft_server::row::{self, sql};
 use rusqlite::Connection;
@@ -17,6 +18,9 @@ use crate::model::safeguard::{self, Target};
 use crate::model::snapshots::{held, snapshot};
 use crate::model::trash::spare;
 use crate::model::upgrade::old_levels;
+
+/// How many buckets [`largest_trash`] names.
+const LARGEST_TRASH_BUCKETS: u32 = 5;
 
 pub(crate) fn of_bucket(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<Usage> {
     let query = "SELECT history_bytes, part_bytes FROM bucket_usage WHERE bucket_id = ?1";
@@ -56,6 +60,17 @@ pub(crate) fn total(tables: &Connection, owner: Option<UserId>) -> rusqlite::Res
     let used = sum("SELECT coalesce(sum(used_bytes), 0) FROM users")?;
     let trash = [files, history, parts, snapshots].into_iter().fold(used, u64::saturating_sub);
     Ok(Usage { files, history, parts, snapshots, trash, purgeable: 0 })
+}
+
+/// The buckets with the most trash, largest first. Like [`total`], it reads only each bucket's totals, and no item.
+pub(crate) fn largest_trash(tables: &Connection) -> rusqlite::Result<Vec<BucketTrash>> {
+    let query = "SELECT b.name, u.name,
+            x.used_bytes - bytes_below - history_bytes - part_bytes - snapshot_bytes AS trash_bytes
+        FROM buckets b CROSS JOIN bucket_details x USING (bucket_id) CROSS JOIN bucket_usage USING (bucket_id)
+        CROSS JOIN directories USING (directory_id) CROSS JOIN users u ON u.user_id = b.owner
+        WHERE trash_bytes > 0 ORDER BY trash_bytes DESC, b.name LIMIT ?1";
+    let rows: Vec<(String, String, u64)> = row::all(tables, query, [LARGEST_TRASH_BUCKETS])?;
+    Ok(rows.into_iter().map(|(bucket, owner, trash_bytes)| BucketTrash { bucket, owner, trash_bytes }).collect())
 }
 
 pub(crate) fn of_owner(tables: &Connection, owner: UserId) -> rusqlite::Result<Usage> {

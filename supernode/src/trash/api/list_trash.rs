@@ -67,6 +67,7 @@ fn item_to_wire(listed: ListedItem, now: ClusterTime) -> wire::Item {
         kind: kind.into(),
         version: listed.version.map(|version| version.get()),
         size: listed.size_bytes,
+        owner: listed.owner,
         trashed_ago_millis: millis(now, listed.item.trashed),
         due_in_millis: millis(listed.item.due, now),
         merges: listed.merges,

@@ -1,6 +1,6 @@
 //! The section of `dbfs status` on the room for new files, and on what holds the space.
 
-use client::names::SpaceStatus;
+use client::names::{BucketTrash, SpaceStatus};
 use common::units::ByteCount;
 
 use crate::output::console::{Colour, Console};
@@ -32,5 +32,19 @@ pub(super) fn lines(console: &Console, space: &SpaceStatus) -> Vec<String> {
     );
     rows.extend((rows.len() > 1).then(|| row("total", "", space.used_bytes)));
     lines.extend(human::table(&rows, &[false, true]));
+    if !space.largest_trash.is_empty() {
+        lines.push("  the largest trash; `dbfs trash list /BUCKET --by user` shows whose files it has:".to_owned());
+        let rows = Vec::from_iter(space.largest_trash.iter().map(|trash| trash_row(console, trash)));
+        lines.extend(human::table(&rows, &[false, false, true]));
+    }
     lines
+}
+
+fn trash_row(console: &Console, trash: &BucketTrash) -> Vec<String> {
+    vec![
+        format!("    {}", console.name_out(&trash.bucket)),
+        format!("owner {}", console.name_out(&trash.owner)),
+        ByteCount::new(trash.trash_bytes).to_string(),
+        console.name_out(&trash.empty_command),
+    ]
 }
