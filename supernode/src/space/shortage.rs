@@ -110,9 +110,7 @@ fn describe_trash(largest: &[BucketTrash]) -> Option<String> {
     let describe =
         |it: &BucketTrash| format!("{} in /{} (owner {})", ByteCount::new(it.trash_bytes), it.bucket, it.owner);
     let holders = Vec::from_iter(largest.iter().map(describe)).join(", ");
-    Some(format!(
-        "the trash holds {holders}; free it with `dbfs trash empty /{first}`, or delete files, or add disks or a cluster"
-    ))
+    Some(format!("the trash holds {holders}; free it with `dbfs trash empty /{first}`, delete files, or add disks"))
 }
 
 #[cfg(test)]

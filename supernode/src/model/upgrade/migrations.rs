@@ -87,9 +87,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
             connection.execute_batch(script!("departures.sql"))?;
             connection.execute_batch(script!("entry_grants.sql"))?;
             connection.execute_batch(script!("foundings.sql"))?;
-            connection.execute_batch(script!("heirs.sql"))?;
-            connection.execute_batch(script!("group_owners.sql"))?;
-            connection.execute_batch(script!("user_defaults.sql"))?;
+            connection.execute_batch(script!("heirs.sql", "group_owners.sql", "user_defaults.sql"))?;
             connection.execute_batch(script!("purge_rules.sql"))?;
             connection.execute_batch(script!("restores.sql"))?;
             connection.execute_batch(script!("sites.sql"))?;
