@@ -125,6 +125,7 @@ fn populated_group() -> TestGroup {
     bench.tables.execute_batch(tier).unwrap();
     let recovery = "INSERT INTO tier_owners VALUES (1, 1, 1); INSERT INTO adoptions VALUES (1, 1, 1, 0, 1, '', x'')";
     bench.tables.execute_batch(recovery).unwrap();
+    bench.tables.execute_batch("UPDATE user_defaults SET quota_bytes = 1").unwrap();
     bench.tables.execute_batch("UPDATE users SET quota_bytes = 1000000; UPDATE uploads SET if_version = 1").unwrap();
     bench.tables.execute_batch("UPDATE bucket_details SET quota_bytes = 1000000").unwrap();
     bench.tables.execute_batch("UPDATE bucket_restrictions SET max_file_bytes = 1000").unwrap();
@@ -276,6 +277,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
         subtree_totals::of(tables, DirectoryId::new(id))?;
         subtree_totals::markers(tables, DirectoryId::new(id))?;
     }
+    crate::model::access::user_defaults::quota_bytes(tables)?;
     let root = user::by_id(tables, UserId::new(1))?.map(|root| root.unrestricted_caller());
     if let Some(root) = root {
         stat(tables, root, &"/ada/d".parse().unwrap())?;
@@ -358,6 +360,7 @@ fn damaged_rows_fail_their_readers() {
         let unread = [
             ("requests", "latest_millis"),
             ("kv_stores", "earlier"),
+            ("user_defaults", "id"),
             ("used_tokens", "expires_millis"),
             ("loss_totals", "cause"),
             ("bucket_holders", "replicated"),
