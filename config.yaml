@@ -196,7 +196,7 @@ supernode:
     upload_waits_max: 256
     # Maximum number of entries in one page of a listing or search.
     page_entries_max: 1000
-    # Maximum number of rows that are read for one page.
+    # Maximum number of rows that are read for one page. A search and `dbfs du --by` read 10 times as many.
     page_rows_max: 20000
     # Open uploads per user.
     uploads_open_per_user_max: 10000

@@ -131,6 +131,12 @@ fn time_in_list(list: &str) -> Option<i64> {
     parse_seconds(seconds)?.checked_add(nanos.parse().ok()?)
 }
 
+/// The Unix user that a value of [`UID`] names. An implied id names nobody: ordinary uploads inherit one, and a mount
+/// writes one for its own user.
+pub fn unix_user(uid: &str) -> Option<u32> {
+    uid.parse().ok().filter(|id| !uid.starts_with(IMPLIED_ID_PREFIX) && *id != u32::MAX)
+}
+
 /// Whether the entry `key` is wrong for a file that has received new, regular content.
 pub fn describes_content(key: &str) -> bool {
     key == TYPE || key == DEVICE || OF_CONTENT.contains(&key)

@@ -266,7 +266,7 @@ common::settings! {
         pub upload_waits_max: u32 = 256,
         /// Entries in one page of a listing or search.
         pub page_entries_max: u32 = 1000,
-        /// Rows read for one page.
+        /// Rows read for one page. A search or a sum reads 10 times as many.
         pub page_rows_max: u32 = 20_000,
         pub uploads_open_per_user_max: u32 = 10_000,
         /// Maximum number of refused or aborted uploads per user that still have a row. At this limit the user cannot

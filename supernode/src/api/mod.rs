@@ -199,6 +199,8 @@ calls! { Names in names {
         audit "list", public_read Anonymous, secrets [];
     search(SearchRequest) = search::api::handle in clients,
         audit "search", public_read Users, secrets [];
+    sum_tree(SumTreeRequest) = search::api::sum_tree in clients,
+        audit "list", public_read Users, secrets [], needs LEVEL_22 for "sums by user and by age";
     make_directory(MakeDirectoryRequest) = files::api::make_directory::handle in changes,
         audit "mkdir", public_read No, secrets (identity::of_new_directory), retry replayed,
         needs FULL_RESTORES for "options for existing directories" if |request| request.existing != 0;

@@ -1,11 +1,13 @@
-//! Finds entries whose name or path matches a pattern, and returns them in pages.
+//! Finds entries by their names and attributes, and sums the files of a tree. Both answer in pages.
 
 use std::sync::Arc;
 
 use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as wire;
 
+use super::criteria::Criteria;
 use super::read::{Filter, search};
+use super::sums;
 use crate::context::batch::page_limit;
 use crate::context::call::Call;
 use crate::context::convert;
@@ -19,6 +21,10 @@ use crate::model::names::entry::add_clusters;
 use crate::model::names::walk::Budget;
 use crate::model::search::query::{Matching, Query};
 
+/// A search or a sum may read this many times the rows of a listing's page, because it returns few of them, and each
+/// page costs a round trip and a quorum. The time limit of a page is the same.
+const ROWS_FACTOR: u32 = 10;
+
 pub(crate) async fn handle(call: Call, request: wire::SearchRequest) -> Result<wire::SearchReply, RpcError> {
     let context = &call.context;
     let session = LoginSession::authenticate(&call).await?;
@@ -28,7 +34,9 @@ pub(crate) async fn handle(call: Call, request: wire::SearchRequest) -> Result<w
         Query::parse(&request.pattern, matching).map_err(|error| Refusal::invalid(ErrorCode::Pattern, error))?;
     let position = page::position(&request.page_token)?;
     let limit = page_limit(context, request.limit)?;
-    let (rows_max, clock) = (context.config.limits.page_rows_max, context.clock.clone());
+    let criteria = Criteria::of_request(&request);
+    let rows_max = context.config.limits.page_rows_max.saturating_mul(ROWS_FACTOR);
+    let clock = context.clock.clone();
     let (index, now) = (Arc::clone(&context.search_index), context.now());
     let page = call
         .scan(move |tables| {
@@ -38,15 +46,10 @@ pub(crate) async fn handle(call: Call, request: wire::SearchRequest) -> Result<w
                 position: position.as_deref(),
                 limit,
                 budget: Budget::from_now(rows_max, &clock),
-                directories: request.directories && request.size_min.is_none() && request.size_max.is_none(),
+                directories: request.directories && criteria.admits_directories(),
                 markers: false,
             };
-            let filter = Filter {
-                pattern: &pattern,
-                size_min: request.size_min,
-                size_max: request.size_max,
-                newer_wall_millis: request.newer_wall_millis,
-            };
+            let filter = Filter { pattern: &pattern, criteria };
             let caller = session.caller(tables)?;
             check_read(tables, caller, &path, Extent::Tree)?;
             let mut page =
@@ -61,5 +64,31 @@ pub(crate) async fn handle(call: Call, request: wire::SearchRequest) -> Result<w
     Ok(wire::SearchReply {
         entries: page.entries.into_iter().map(convert::entry).collect(),
         next_page_token: page.token,
+        progress: Some(page.progress),
     })
+}
+
+pub(crate) async fn sum_tree(call: Call, request: wire::SumTreeRequest) -> Result<wire::SumTreeReply, RpcError> {
+    let context = &call.context;
+    let session = LoginSession::authenticate(&call).await?;
+    let path = convert::parse_path(&request.path)?;
+    let position = page::position(&request.page_token)?;
+    let limit = page_limit(context, None)?;
+    let rows_max = context.config.limits.page_rows_max.saturating_mul(ROWS_FACTOR);
+    let clock = context.clock.clone();
+    call.scan(move |tables| {
+        let asked = Listing {
+            path: &path,
+            prefix: "",
+            position: position.as_deref(),
+            limit,
+            budget: Budget::from_now(rows_max, &clock),
+            directories: false,
+            markers: false,
+        };
+        let caller = session.caller(tables)?;
+        check_read(tables, caller, &path, Extent::Tree)?;
+        sums::sum_tree(tables, caller, &asked, clock.wall())
+    })
+    .await
 }

@@ -131,6 +131,7 @@ fn reads<'a>(
         root.batch_resolve(names::BatchResolveRequest { items: vec![resolve] }).map_ok(drop).boxed(),
         root.list(names::ListRequest { path: path.clone(), ..Default::default() }).map_ok(drop).boxed(),
         root.search(search).map_ok(drop).boxed(),
+        root.sum_tree(names::SumTreeRequest { path: path.clone(), ..Default::default() }).map_ok(drop).boxed(),
         async move { root.trash(&path).await.map(drop) }.boxed(),
         async move { look_up(root, &file, 0).await.map(drop) }.boxed(),
         async move { opened(root.mounts.clone().read_directory(root.request(directory)).await).map(drop) }.boxed(),

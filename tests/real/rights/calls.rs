@@ -260,6 +260,9 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
             pattern: "file".to_owned(),
             ..Default::default()
         })),
+        "names.v1.Names/SumTree" => {
+            ask!(NamesClient.sum_tree(names::SumTreeRequest { path: "/owner".to_owned(), ..Default::default() }))
+        }
         "names.v1.Names/MakeDirectory" => ask!(NamesClient.make_directory(directory("/owner/directory"))),
         "names.v1.Names/Rename" => ask!(NamesClient.rename(names::RenameRequest {
             from: path,

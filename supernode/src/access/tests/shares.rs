@@ -11,7 +11,7 @@ use crate::machine::fixture::{TestGroup, WINDOW_MILLIS};
 use crate::model::access::{access_key, revocation, rules, share};
 use crate::model::totals::access_totals;
 
-pub(super) fn id(number: u64) -> u64 {
+pub(crate) fn id(number: u64) -> u64 {
     AccessKeyId::from_random(1 << 20 | number).login()
 }
 

@@ -11,6 +11,7 @@ use proto::names_log::v1::change_access::Change;
 use proto::rights::Rights;
 
 use crate::core::page;
+use crate::core::permission::Caller;
 use crate::files::read::details::add_details;
 use crate::files::read::list::{Listing, Page, flat, recursive};
 use crate::files::read::sorted::{Order, sorted};
@@ -21,6 +22,7 @@ use crate::model::search::index::SearchIndex;
 use crate::model::search::query::{Matching, Query};
 use crate::model::versions::resolve;
 use crate::search::read::{Filter, search};
+use crate::search::tests::sum_pages;
 use crate::trash;
 
 /// Names that are prefixes of each other, and that sort on both sides of the slash.
@@ -207,21 +209,17 @@ impl Run {
         assert_eq!(self.pages(actor, at, |asked| flat(tables, caller, asked)), children, "list: {case}");
         let files = expected(&|path| model.is_file(path));
         assert_eq!(self.pages(actor, at, |asked| recursive(tables, caller, asked)), files, "list -r: {case}");
-        let filter = Filter {
-            pattern: &Query::parse("docs", Matching::default()).unwrap(),
-            size_min: None,
-            size_max: None,
-            newer_wall_millis: None,
-        };
+        let pattern = Query::parse("docs", Matching::default()).unwrap();
+        let filter = Filter::by_name(&pattern);
         let found = self.pages(actor, at, |asked| {
             search(tables, caller, asked, &filter, |buckets, texts| self.index.ranges(tables, buckets, texts))
         });
         assert_eq!(found, expected(&|path| model.is_file(path) && path.ends_with("docs")), "search: {case}");
         if self.random.below(4) == 0 {
-            let filter = Filter {
-                pattern: &Query::parse("S doC", Matching { ignore_case: true, words: true }).unwrap(),
-                ..filter
-            };
+            self.compare_sums(caller, at, files.as_deref());
+
+            let pattern = Query::parse("S doC", Matching { ignore_case: true, words: true }).unwrap();
+            let filter = Filter::by_name(&pattern);
             let found = self.pages(actor, at, |asked| {
                 let asked = Listing { directories: true, ..asked.clone() };
                 search(tables, caller, &asked, &filter, |buckets, query| self.index.ranges(tables, buckets, query))
@@ -251,6 +249,17 @@ impl Run {
             assert_eq!(listed, children, "sorted: {case}");
         }
         self.compare_trash(own, at);
+    }
+
+    /// `listed` has the files that `caller` may list, if `at` is a directory that the caller may see.
+    fn compare_sums(&self, caller: Caller, at: &str, listed: Option<&[String]>) {
+        let Some(listed) = listed else { return };
+        let pages = sum_pages(&self.group, caller, at, 2);
+        let summed: u64 = pages.iter().flat_map(|page| &page.owners).map(|sum| sum.files).sum();
+        assert_eq!(summed, listed.len() as u64, "sums: {caller:?} at {at}");
+        for total in pages.iter().filter_map(|page| page.progress?.total_files) {
+            assert_eq!(total, summed, "progress: {caller:?} at {at}");
+        }
     }
 
     fn compare_trash(&self, actor: &Actor, at: &str) {

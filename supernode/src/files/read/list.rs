@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use common::ids::DirectoryId;
 use common::path::RemotePath;
+use proto::names::v1::ScanProgress;
 use proto::rights::Rights;
 use raft_server::row::{self, sql};
 use rusqlite::Connection;
@@ -18,7 +19,7 @@ use crate::model::buckets::bucket::Bucket;
 use crate::model::error::ApplyError;
 use crate::model::names::entry::{self, DIRECTORY_COLUMNS, DIRECTORY_JOINS, Entry};
 use crate::model::names::tree::{self, PathLookup};
-use crate::model::names::walk::{Budget, Start, Step, Walk};
+use crate::model::names::walk::{Budget, Start, Step, Walk, WalkedFile};
 use crate::model::schema::ROOT;
 use crate::model::snapshots::snapshot::View;
 use crate::model::snapshots::view::Index;
@@ -41,6 +42,18 @@ pub(crate) struct Listing<'a> {
     pub(crate) budget: Budget,
 }
 
+impl Listing<'_> {
+    /// Walks over the entries of this page, and over later ones.
+    pub(crate) fn walk<'c, F: WalkedFile>(
+        &self,
+        connection: &'c Connection,
+        start: &'c Start,
+    ) -> rusqlite::Result<Walk<'c, F>> {
+        let walk = Walk::new(connection, start, self.prefix, self.position, self.budget.clone())?;
+        Ok(if self.directories { walk.with_directories() } else { walk })
+    }
+}
+
 /// A page ends early when the total size of its entries exceeds this, so that the reply stays well below the message
 /// limit.
 const PAGE_BYTES_MAX: usize = 2 << 20;
@@ -52,6 +65,8 @@ pub(crate) struct Page {
     pub(crate) token: String,
     /// The number of entries on all pages of a sorted listing.
     pub(crate) total: Option<u64>,
+    /// The share of this page in a search.
+    pub(crate) progress: ScanProgress,
     weight_bytes: usize,
 }
 
@@ -107,44 +122,27 @@ pub(crate) fn listable(
 
 /// Lists all files below the path, and the directories if asked for, in order of their whole paths.
 pub(crate) fn recursive(connection: &Connection, caller: Caller, asked: &Listing<'_>) -> Result<Page, ApplyError> {
+    let start = start(connection, caller, asked)?;
+    let mut walk = asked.walk::<Entry>(connection, &start)?;
     let mut page = Page::default();
-    let position = walk_into(&mut page, connection, &start(connection, caller, asked)?, asked, |_| true)?;
-    Ok(page.with_next_position(position.as_deref()))
-}
-
-/// Walks from `start` and adds the entries that `matches` accepts to `page`. `matches` sees paths relative to `start`.
-/// Returns the position of the walk, or `None` if the walk has ended.
-pub(crate) fn walk_into(
-    page: &mut Page,
-    connection: &Connection,
-    start: &Start,
-    asked: &Listing<'_>,
-    matches: impl Fn(&Entry) -> bool,
-) -> Result<Option<String>, ApplyError> {
-    let mut walk = Walk::new(connection, start, asked.prefix, asked.position, asked.budget.clone())?;
-    if asked.directories {
-        walk = walk.with_directories();
-    }
     while page.has_room(asked.limit) {
         match walk.step()? {
-            Step::File(file) if matches(&file) => {
-                page.push(Entry { path: join(asked.path, &file.path), ..*file });
-            }
-            Step::File(_) => {}
+            Step::File(file) => page.push(Entry { path: join(asked.path, walk.position()), ..file }),
             Step::Directory(below, id) => {
                 let is_covered = start.visible.covers(&format!("{below}/"));
-                if let Some(entry) = entry::directory(connection, start.view, below, id, is_covered)?.filter(&matches) {
-                    page.push(Entry { path: join(asked.path, &entry.path), ..entry });
+                let path = join(asked.path, &below);
+                if let Some(entry) = entry::directory(connection, start.view, path, id, is_covered)? {
+                    page.push(entry);
                 }
             }
             Step::Unnameable(below) => {
                 return Err(Refusal::path_too_long_below(&join(asked.path, &below)).into());
             }
             Step::Paused => break,
-            Step::End => return Ok(None),
+            Step::End => return Ok(page),
         }
     }
-    Ok(Some(walk.position().to_owned()))
+    Ok(page.with_next_position(Some(walk.position())))
 }
 
 /// The absolute path of `below`, a path relative to the directory at `path`.
@@ -159,7 +157,7 @@ pub(crate) fn flat(connection: &Connection, caller: Caller, asked: &Listing<'_>)
     let wanted = asked.limit as u64 + 1;
     // An entry's path holds only its name until the entry is added to the page.
     let mut entries = directories(connection, &start, &bound, wanted)?;
-    entries.extend(start.files(connection, (start.directory, ""), &bound, wanted)?);
+    entries.extend(start.files::<Entry>(connection, (start.directory, ""), &bound, wanted)?);
     entries.retain(|entry| entry.path.starts_with(asked.prefix));
     entries.sort_by(|left, right| left.path.cmp(&right.path));
     let mut page = Page::default();

@@ -20,6 +20,7 @@ use crate::model::snapshots::snapshot::View;
 use crate::model::totals::{Total, below, installation};
 use crate::model::uploads::session;
 use crate::model::versions::resolve::{resolve, resolve_moved};
+use crate::search::criteria::Criteria;
 use crate::search::read::{Filter, search};
 use crate::trash;
 use crate::uploads::read::{get, prunable};
@@ -198,7 +199,7 @@ fn hidden_buckets_cannot_be_listed_searched_or_inferred() {
         let at = path(text);
         let asked = Listing { path: &at, ..forged.clone() };
         let everything = Query::parse("*", Matching::default()).unwrap();
-        let filter = Filter { pattern: &everything, size_min: None, size_max: None, newer_wall_millis: None };
+        let filter = Filter::by_name(&everything);
         assert_eq!(hidden, refusal(flat(&bench.tables, ada, &asked)));
         assert_eq!(hidden, refusal(recursive(&bench.tables, ada, &asked)));
         assert_eq!(hidden, refusal(search(&bench.tables, ada, &asked, &filter, |_, _| Ok(None))));
@@ -213,7 +214,7 @@ fn hidden_buckets_cannot_be_listed_searched_or_inferred() {
 
 fn search_all(bench: &TestGroup, user: &str, at: &str, pattern: &str, rows_max: u32) -> Vec<String> {
     let pattern = Query::parse(pattern, Matching::default()).unwrap();
-    let filter = Filter { pattern: &pattern, size_min: None, size_max: None, newer_wall_millis: None };
+    let filter = Filter::by_name(&pattern);
     let entries = Listing::first_page(&path(at), 2, rows_max)
         .all_pages(|asked| search(&bench.tables, bench.as_caller(user), asked, &filter, |_, _| Ok(None)));
     entries.into_iter().map(|entry| entry.path).collect()
@@ -258,7 +259,8 @@ fn search_filters_by_size_and_time() {
     let (at, pattern) = (path("/ada"), Query::parse("*", Matching::default()).unwrap());
     let found = |size_min, size_max, newer_wall_millis| {
         let asked = Listing::first_page(&at, 10, 100);
-        let filter = Filter { pattern: &pattern, size_min, size_max, newer_wall_millis };
+        let criteria = Criteria { size_min, size_max, newer_wall_millis, ..Criteria::default() };
+        let filter = Filter { pattern: &pattern, criteria };
         let page = search(&bench.tables, bench.as_caller("ada"), &asked, &filter, |_, _| Ok(None)).unwrap();
         page.entries.into_iter().map(|entry| entry.path).collect::<Vec<_>>()
     };
@@ -416,12 +418,12 @@ fn walk_resumes_from_its_position_after_its_time_runs_out() {
             markers: true,
         };
         let budget = Budget::expired();
-        let mut walk = Walk::new(&bench.tables, start, "", position.as_deref(), budget).unwrap();
+        let mut walk = Walk::<Entry>::new(&bench.tables, start, "", position.as_deref(), budget).unwrap();
         let before = seen.len();
         loop {
             match walk.step().unwrap() {
-                Step::File(file) => {
-                    seen.push(file.path);
+                Step::File(_) => {
+                    seen.push(walk.position().to_owned());
                     assert!(seen.len() <= before + 1, "the walk continued past its deadline");
                 }
                 Step::Directory(..) | Step::Unnameable(_) => {}

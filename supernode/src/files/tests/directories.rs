@@ -7,6 +7,7 @@ use proto::names_log::v1::reply::Body as Reply;
 
 use crate::core::visible::Visible;
 use crate::machine::fixture::{KEEP_MILLIS, TestGroup, to_metadata};
+use crate::model::names::summary::FileSummary;
 use crate::model::names::walk::{Budget, Start, Step, Walk};
 use crate::model::schema::ROOT;
 use crate::model::snapshots::snapshot::View;
@@ -14,10 +15,10 @@ use crate::model::snapshots::snapshot::View;
 pub(crate) fn all_files(bench: &TestGroup) -> Vec<String> {
     let start =
         &Start { directory: DirectoryId::new(ROOT), view: View::LIVE, visible: Visible::everything(), markers: true };
-    let mut walk = Walk::new(&bench.tables, start, "", None, Budget::rows(100_000)).unwrap();
+    let mut walk = Walk::<FileSummary>::new(&bench.tables, start, "", None, Budget::rows(100_000)).unwrap();
     let mut found = Vec::new();
-    while let Step::File(file) = walk.step().unwrap() {
-        found.push(format!("/{}", file.path));
+    while let Step::File(_) = walk.step().unwrap() {
+        found.push(format!("/{}", walk.position()));
     }
     found
 }

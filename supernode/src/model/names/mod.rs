@@ -16,6 +16,7 @@ pub(crate) mod past_imports;
 pub(crate) mod real_key;
 pub(crate) mod slot;
 pub(crate) mod subtree_totals;
+pub(crate) mod summary;
 pub(super) mod totals_change;
 pub(crate) mod tree;
 pub(crate) mod version_id;

@@ -9,16 +9,16 @@
 //! slash.
 //!
 //! In a directory that is only partly visible, the walk looks up the visible names and reads no other rows. A hidden
-//! name therefore cannot appear in a position either (P9).
+//! name therefore cannot appear in a position either (P9). Elsewhere, it skips the trees whose totals show no files.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use common::ids::DirectoryId;
+use common::ids::{DirectoryId, VersionId};
 use common::path::PATH_BYTES_MAX;
 use common::time::{Clock, Instant};
-use raft_server::row::{self, sql};
-use rusqlite::Connection;
+use raft_server::row::{self, FromRow, next, sql};
+use rusqlite::{Connection, Row};
 
 use crate::core::bound::Bound;
 use crate::core::visible::Visible;
@@ -44,33 +44,89 @@ pub(crate) struct Start {
     pub(crate) markers: bool,
 }
 
+/// The properties that a walk reads of each file.
+pub(crate) trait WalkedFile: Sized {
+    /// The name in its directory.
+    fn name(&self) -> &str;
+
+    /// The file `name`, which has this version in `view`.
+    fn of_version(
+        connection: &Connection,
+        view: View,
+        name: String,
+        version: VersionId,
+    ) -> rusqlite::Result<Option<Self>>;
+
+    /// Like [`Start::files`], for a directory of the live tree in which all names are visible.
+    fn in_directory(
+        connection: &Connection,
+        start: &Start,
+        directory: DirectoryId,
+        bound: &Bound,
+        limit: u64,
+    ) -> rusqlite::Result<Vec<Self>>;
+}
+
+/// The path of such an entry holds only its name.
+impl WalkedFile for Entry {
+    fn name(&self) -> &str {
+        &self.path
+    }
+
+    fn of_version(
+        connection: &Connection,
+        view: View,
+        name: String,
+        version: VersionId,
+    ) -> rusqlite::Result<Option<Self>> {
+        super::entry::of_version(connection, view, name, version)
+    }
+
+    fn in_directory(
+        connection: &Connection,
+        start: &Start,
+        directory: DirectoryId,
+        bound: &Bound,
+        limit: u64,
+    ) -> rusqlite::Result<Vec<Self>> {
+        files(connection, directory, (bound, &start.hidden_name(connection, directory)?), limit)
+    }
+}
+
 impl Start {
-    /// Up to `limit` visible files in `directory`, whose relative path is `base`, in order of name. Each entry's path
-    /// holds only its name.
-    pub(crate) fn files(
+    /// Up to `limit` visible files in `directory`, whose relative path is `base`, in order of name.
+    pub(crate) fn files<F: WalkedFile>(
         &self,
         connection: &Connection,
         (directory, base): (DirectoryId, &str),
         bound: &Bound,
         limit: u64,
-    ) -> rusqlite::Result<Vec<Entry>> {
-        let hidden =
-            if self.markers { None } else { self.view.marker_name(connection, directory)? }.unwrap_or_default();
+    ) -> rusqlite::Result<Vec<F>> {
         if !self.view.is_live() {
+            let hidden = self.hidden_name(connection, directory)?;
             return self.view.scan(connection, (Index::Files, directory), bound, limit, |_, name, named| {
                 let shown = named.content.version().filter(|_| name != hidden);
-                shown.map_or(Ok(None), |id| super::entry::of_version(connection, self.view, name, id))
+                shown.map_or(Ok(None), |id| F::of_version(connection, self.view, name, id))
             });
         }
         let Some(names) = self.visible.file_names_in(base) else {
-            return files(connection, directory, (bound, &hidden), limit);
+            return F::in_directory(connection, self, directory, bound, limit);
         };
+        let hidden = self.hidden_name(connection, directory)?;
         let find = |name: &str| match tree::file(connection, directory, name)? {
-            Some(version) => super::entry::of_version(connection, self.view, name.to_owned(), version),
+            Some(version) => F::of_version(connection, self.view, name.to_owned(), version),
             None => Ok(None),
         };
         let names = names.into_iter().filter(|name| bound.admits(name) && *name != hidden);
         names.filter_map(|name| find(name).transpose()).take(limit as usize).collect()
+    }
+
+    /// The name of the marker of `directory`. Empty if it has none, or if markers count as files.
+    pub(super) fn hidden_name(&self, connection: &Connection, directory: DirectoryId) -> rusqlite::Result<String> {
+        if self.markers {
+            return Ok(String::new());
+        }
+        Ok(self.view.marker_name(connection, directory)?.unwrap_or_default())
     }
 }
 
@@ -124,9 +180,9 @@ impl Budget {
 
 /// The next result of a walk.
 #[derive(Debug)]
-pub(crate) enum Step {
-    /// A file, with its path relative to the start of the walk.
-    File(Box<Entry>),
+pub(crate) enum Step<F> {
+    /// A file. [`Walk::position`] is its path, relative to the start of the walk.
+    File(F),
     /// A directory, returned before its content. Only a walk that uses [`Walk::with_directories`] returns this.
     Directory(String, DirectoryId),
     /// An entry cannot be listed, because its path is too long for any request. Carries the beginning of the path.
@@ -137,10 +193,10 @@ pub(crate) enum Step {
     End,
 }
 
-pub(crate) struct Walk<'c> {
+pub(crate) struct Walk<'c, F> {
     connection: &'c Connection,
     start: &'c Start,
-    frames: Vec<Frame>,
+    frames: Vec<Frame<F>>,
     prefix: String,
     budget: Budget,
     position: String,
@@ -150,19 +206,46 @@ pub(crate) struct Walk<'c> {
 }
 
 /// One directory on the way from the start to the current position.
-struct Frame {
+struct Frame<F> {
     source: DirectoryId,
     /// Path of this directory relative to the start, with a trailing slash. Empty for the start directory.
     base: String,
-    /// The paths of these entries hold only their names.
-    files: VecDeque<Entry>,
-    directories: VecDeque<(String, DirectoryId)>,
+    files: VecDeque<F>,
+    directories: VecDeque<Subdirectory>,
     /// Where the next fetch begins; `None` if all names are fetched.
     files_after: Option<Bound>,
     directories_after: Option<Bound>,
 }
 
-impl<'c> Walk<'c> {
+struct Subdirectory {
+    /// Its name, with a trailing slash.
+    key: String,
+    id: DirectoryId,
+    /// False if no file is below it, at any depth.
+    may_have_files: bool,
+    may_have_directories: bool,
+}
+
+impl Subdirectory {
+    /// For a snapshot, or where the content must not affect the positions of a walk (P9).
+    const fn with_unknown_content(key: String, id: DirectoryId) -> Self {
+        Self { key, id, may_have_files: true, may_have_directories: true }
+    }
+}
+
+impl FromRow for Subdirectory {
+    fn from_row(row: &Row<'_>) -> rusqlite::Result<Self> {
+        let mut at = 0;
+        Ok(Self {
+            key: next(row, &mut at)?,
+            id: next(row, &mut at)?,
+            may_have_files: next(row, &mut at)?,
+            may_have_directories: next(row, &mut at)?,
+        })
+    }
+}
+
+impl<'c, F: WalkedFile> Walk<'c, F> {
     /// Walks over the files below `start` whose relative path begins with `prefix` and comes after `position`, where an
     /// earlier walk stopped. Stays within `budget`.
     pub(crate) fn new(
@@ -224,7 +307,7 @@ impl<'c> Walk<'c> {
         Ok(())
     }
 
-    pub(crate) fn step(&mut self) -> rusqlite::Result<Step> {
+    pub(crate) fn step(&mut self) -> rusqlite::Result<Step<F>> {
         loop {
             if self.moved && self.budget.is_exhausted() {
                 return Ok(Step::Paused);
@@ -239,35 +322,35 @@ impl<'c> Walk<'c> {
                 (None, None) => continue,
                 (Some(_), None) => true,
                 (None, Some(_)) => false,
-                (Some(file), Some((directory, _))) => file.path < *directory,
+                (Some(file), Some(directory)) => file.name() < directory.key.as_str(),
             };
             let found = if file_first {
-                frame.files.pop_front().map(Box::new).map(ChildEntry::File)
+                frame.files.pop_front().map(ChildEntry::File)
             } else {
-                frame.directories.pop_front().map(|(key, id)| ChildEntry::Directory(key, id))
+                frame.directories.pop_front().map(ChildEntry::Directory)
             };
-            let base = frame.base.clone();
+            let Some(found) = found else { continue };
+            self.position.clone_from(&frame.base);
+            self.position.push_str(match &found {
+                ChildEntry::File(file) => file.name(),
+                ChildEntry::Directory(directory) => directory.key.as_str(),
+            });
+            self.moved = true;
             self.frames.push(frame);
-            if let Some(step) = found.and_then(|found| self.visit(&base, found)) {
+            if let Some(step) = self.visit(found) {
                 return Ok(step);
             }
         }
     }
 
-    /// The step to return for `found`, if any. Enters directories.
-    fn visit(&mut self, base: &str, found: ChildEntry) -> Option<Step> {
-        let name = match &found {
-            ChildEntry::File(file) => &file.path,
-            ChildEntry::Directory(name, _) => name,
-        };
-        let path = format!("{base}{name}");
+    /// The step to return for `found`, which is at the position, if any. Enters directories.
+    fn visit(&mut self, found: ChildEntry<F>) -> Option<Step<F>> {
+        let path = &self.position;
         let inside = path.starts_with(&self.prefix);
-        if !inside && path > self.prefix {
+        if !inside && *path > self.prefix {
             self.frames.clear();
             return Some(Step::End);
         }
-        self.position.clone_from(&path);
-        self.moved = true;
         if path.len() > PATH_BYTES_MAX {
             // No command creates a path this long. If one exists anyway, the caller must be told that the listing is
             // incomplete.
@@ -276,22 +359,27 @@ impl<'c> Walk<'c> {
             return Some(Step::Unnameable(path.get(..shown).unwrap_or_default().to_owned()));
         }
         match found {
-            ChildEntry::File(mut file) => {
-                file.path = path;
-                inside.then_some(Step::File(file))
-            }
-            ChildEntry::Directory(_, id) => {
+            ChildEntry::File(file) => inside.then_some(Step::File(file)),
+            ChildEntry::Directory(Subdirectory { id, may_have_files, may_have_directories, .. }) => {
                 let shown = self.directories && inside;
                 let step = shown.then(|| Step::Directory(path.trim_end_matches('/').to_owned(), id));
                 self.budget.rows = self.budget.rows.saturating_sub(u32::from(shown));
-                self.frames.push(Frame::new(id, path, Bound::From(String::new())));
+                let mut frame = Frame::new(id, path.clone(), Bound::From(String::new()));
+                if !may_have_files {
+                    frame.files_after = None;
+                }
+                let reads_directories = may_have_directories && (may_have_files || self.directories);
+                if !reads_directories {
+                    frame.directories_after = None;
+                }
+                self.frames.push(frame);
                 step
             }
         }
     }
 
     /// Fetches the next file and the next directory of `frame`, if needed. Returns false if no more rows may be read.
-    fn fill(&mut self, frame: &mut Frame) -> rusqlite::Result<bool> {
+    fn fill(&mut self, frame: &mut Frame<F>) -> rusqlite::Result<bool> {
         let lacks_files = frame.files.is_empty() && frame.files_after.is_some();
         let lacks_directories = frame.directories.is_empty() && frame.directories_after.is_some();
         if (lacks_files || lacks_directories) && self.budget.rows == 0 && self.moved {
@@ -300,42 +388,50 @@ impl<'c> Walk<'c> {
         if frame.files.is_empty()
             && let Some(bound) = frame.files_after.take()
         {
-            let rows = self.start.files(self.connection, (frame.source, &frame.base), &bound, ROWS_PER_FETCH.into())?;
-            frame.files_after = self.charge(&rows, |file| &file.path);
+            let rows: Vec<F> =
+                self.start.files(self.connection, (frame.source, &frame.base), &bound, ROWS_PER_FETCH.into())?;
+            frame.files_after = self.charge(&rows, F::name);
             frame.files = rows.into();
         }
         if frame.directories.is_empty()
             && let Some(bound) = frame.directories_after.take()
         {
             let rows = self.directories(frame, &bound)?;
-            frame.directories_after = self.charge(&rows, |(key, _)| key);
+            frame.directories_after = self.charge(&rows, |directory| directory.key.as_str());
             frame.directories = rows.into();
         }
         Ok(true)
     }
 
     /// Charges `rows` to the budget. Returns where the next rows begin, if there may be more.
-    fn charge<T>(&mut self, rows: &[T], name: impl Fn(&T) -> &String) -> Option<Bound> {
+    fn charge<T>(&mut self, rows: &[T], name: impl Fn(&T) -> &str) -> Option<Bound> {
         let count = u32::try_from(rows.len()).unwrap_or(u32::MAX);
         self.budget.rows = self.budget.rows.saturating_sub(count.max(1));
         let full = count >= ROWS_PER_FETCH;
-        rows.last().filter(|_| full).map(|last| Bound::After(name(last).clone()))
+        rows.last().filter(|_| full).map(|last| Bound::After(name(last).to_owned()))
     }
 
-    fn directories(&self, frame: &Frame, bound: &Bound) -> rusqlite::Result<Vec<(String, DirectoryId)>> {
+    fn directories(&self, frame: &Frame<F>, bound: &Bound) -> rusqlite::Result<Vec<Subdirectory>> {
         if !self.start.view.is_live() {
-            let select = |key, _, named: Named| Ok(named.content.directory().map(|id| (key, id)));
+            let select = |key, _, named: Named| {
+                Ok(named.content.directory().map(|id| Subdirectory::with_unknown_content(key, id)))
+            };
             let index = (Index::DirectoryPaths, frame.source);
             return self.start.view.scan(self.connection, index, bound, ROWS_PER_FETCH.into(), select);
         }
         if let Some(names) = self.start.visible.names_in(&frame.base) {
             let keys = names.into_iter().map(|name| (name, format!("{name}/"))).filter(|(_, key)| bound.admits(key));
-            let find = |name, key| tree::child(self.connection, frame.source, name).map(|id| Some((key, id?)));
+            let find = |name, key| {
+                tree::child(self.connection, frame.source, name)
+                    .map(|id| Some(Subdirectory::with_unknown_content(key, id?)))
+            };
             return keys.filter_map(|(name, key)| find(name, key).transpose()).take(ROWS_PER_FETCH as usize).collect();
         }
         let operator = bound.operator();
         let query = format!(
-            "SELECT name || '/', directory_id FROM directories WHERE parent_id = ?1 AND name || '/' {operator} ?2
+            "SELECT name || '/', directory_id, files_below > 0,
+                 EXISTS (SELECT 1 FROM directories c WHERE c.parent_id = d.directory_id)
+             FROM directories d WHERE parent_id = ?1 AND name || '/' {operator} ?2
              ORDER BY name || '/' LIMIT {ROWS_PER_FETCH}"
         );
         row::all(self.connection, &query, (sql(frame.source), bound.text()))
@@ -369,12 +465,12 @@ fn files(
         .collect()
 }
 
-enum ChildEntry {
-    File(Box<Entry>),
-    Directory(String, DirectoryId),
+enum ChildEntry<F> {
+    File(F),
+    Directory(Subdirectory),
 }
 
-impl Frame {
+impl<F> Frame<F> {
     fn new(source: DirectoryId, base: String, from: Bound) -> Self {
         Self {
             source,

@@ -216,6 +216,7 @@ calls! {
     stat: StatRequest -> Entry,
     list: ListRequest -> ListReply,
     search: SearchRequest -> SearchReply,
+    sum_tree: SumTreeRequest -> SumTreeReply,
     make_directory: MakeDirectoryRequest -> Entry,
     rename: RenameRequest -> Entry,
     delete: DeleteRequest -> DeleteReply,

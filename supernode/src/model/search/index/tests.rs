@@ -61,7 +61,7 @@ impl Supernode {
     fn pages(&self, (user, at, pattern): (&str, &str, &str), rows: u32, uses_index: bool) -> Vec<Vec<String>> {
         let (at, pattern, tables) =
             (at.parse().unwrap(), Query::parse(pattern, self.matching).unwrap(), &self.group.tables);
-        let filter = Filter { pattern: &pattern, size_min: None, size_max: None, newer_wall_millis: None };
+        let filter = Filter::by_name(&pattern);
         let index = |buckets: &[BucketId], query: &Query| {
             let ranges = if uses_index { self.index.ranges(tables, buckets, query)? } else { None };
             self.indexed_pages.set(self.indexed_pages.get() + u32::from(ranges.is_some()));
