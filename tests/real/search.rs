@@ -14,7 +14,7 @@ fn files_are_filtered_and_summed_across_pages() {
         ("a-b/one.txt", 1, ""),
         ("a.txt", 20, "--meta state="),
         ("a/deep/Ärger.TXT", 300, "--meta state=draft --meta formula=a=b"),
-        ("a/two.txt", 4000, "--meta state=final"),
+        ("a/two.txt", 4000, "--meta state=final --meta posix.uid=54321"),
         ("ab/ärger.txt", 5000, "--meta state=draft"),
     ] {
         std::fs::write(installation.scratch().join("source"), vec![b'x'; bytes]).unwrap();
@@ -49,13 +49,24 @@ fn filters_combine(admin: &Actor) {
         ("* --meta state=draft --meta formula=a=b", vec![upper]),
         ("*.txt --meta state=draft --newer 1d --older 1ms", vec![lower]),
         ("* --older 1d", vec![]),
+        ("/admin/ab --owner admin", vec![lower]),
+        ("/admin --owner admin/54321", vec!["/admin/a/two.txt"]),
+        ("/admin --owner (removed)", vec![]),
     ] {
         assert_eq!(admin.ok(&format!("search {arguments}")).lines().collect::<Vec<_>>(), expected, "{arguments}");
     }
     let by_words = admin.command("search -w").arg("txt rger").output().unwrap();
     assert_eq!(String::from_utf8(by_words.stdout).unwrap().trim_end(), lower);
     assert!(admin.exits(0, "search DEEP").err.contains("try -i"));
-    for arguments in ["--regex (", "-i [a", "* --meta =a", "* --older soon", "* --newer 1d --older 7d"] {
+    assert!(admin.exits(3, "search /admin --owner nobody").err.contains("E_USER_NOT_FOUND"));
+    for arguments in [
+        "/admin --owner admin/no-such-user",
+        "--regex (",
+        "-i [a",
+        "* --meta =a",
+        "* --older soon",
+        "* --newer 1d --older 7d",
+    ] {
         admin.exits(2, &format!("search {arguments}"));
     }
 }
@@ -80,6 +91,10 @@ fn directories_are_summed(admin: &Actor) {
     assert_eq!(admin.rows("du -s /admin"), [json!({"path": "/admin", "bytes": 9321, "files": 5})]);
     assert_eq!(admin.exits(3, "du /admin /admin/missing").out, "");
     admin.exits(2, "du -s -d 2 /admin");
+    assert_eq!(admin.ok("du /admin --by user"), "9321\t5\tadmin\t/admin\n4000\t1\tadmin/54321\t/admin\n");
+    let by_age = admin.ok("du /admin/a.txt --by age");
+    assert!(by_age.starts_with("20\t1\t0-7 days\t/admin/a.txt\n0\t0\t7-30 days\t"), "{by_age}");
+    assert!(by_age.ends_with("1-3 years\t/admin/a.txt\n0\t0\tover 3 years\t/admin/a.txt\n"), "{by_age}");
 }
 
 fn sums_cover_only_listable_files(admin: &Actor, bob: &Actor) {
@@ -88,4 +103,6 @@ fn sums_cover_only_listable_files(admin: &Actor, bob: &Actor) {
     assert_eq!(bob.ok("du /admin"), "300\t1\t/admin/a\n300\t1\t/admin\n");
     assert_eq!(bob.ok("du -d 2 /"), "300\t1\t/admin/a\n300\t1\t/admin\n0\t0\t/bob\n300\t1\t/\n");
     bob.exits(3, "du /admin/ab");
+    assert_eq!(bob.ok("du / --by user"), "300\t1\tadmin\t/\n");
+    bob.exits(3, "du /admin/ab --by age");
 }

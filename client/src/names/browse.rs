@@ -4,9 +4,12 @@ use std::sync::{Arc, OnceLock};
 
 use common::ids::VersionId;
 use common::path::RemotePath;
+use common::time::WallTime;
+use parking_lot::Mutex;
+use proto::metadata::{UID, unix_user};
 use proto::names::v1 as wire;
 
-use super::{Entry, ListOptions, Pages, SearchQuery};
+use super::{Entry, ListOptions, Pages, ScanProgress, SearchQuery};
 use crate::download::{self, Location, Placement};
 use crate::error::Error;
 use crate::handles::Files;
@@ -38,14 +41,14 @@ pub struct BrowseOptions {
 }
 
 /// The further options of [`Files::search_with`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct SearchOptions {
     /// Ignores letter case and Unicode form.
     pub ignore_case: bool,
     /// Splits the pattern at white space. Every word must match, in any order.
     pub words: bool,
-    /// Also finds directories and buckets, unless the query has a size.
+    /// Also finds directories and buckets, unless the search has a size, an owner or a Unix user.
     pub directories: bool,
     /// Requests the details of each entry.
     pub details: bool,
@@ -53,16 +56,24 @@ pub struct SearchOptions {
     pub mtime_after_millis: Option<i64>,
     /// Finds only entries whose modification time is earlier than this one.
     pub mtime_before_millis: Option<i64>,
+    /// Finds only entries that were stored before this time.
+    pub older: Option<WallTime>,
+    /// Finds only files with this [owner](Entry::owner), which may be `(removed)`. An unknown name fails with
+    /// `E_USER_NOT_FOUND` for a caller who can grant rights, and matches nothing for others.
+    pub owner: Option<String>,
+    /// Finds only files that belong to this [Unix user](unix_user) of a mount.
+    pub unix_uid: Option<u32>,
 }
 
 impl SearchOptions {
-    /// The client applies the times itself, because an older supernode would ignore them and return every file.
-    /// A malformed entry passes, so that its error is reported.
-    fn matches_time(self, entry: &wire::Entry) -> bool {
-        let Self { mtime_after_millis: after, mtime_before_millis: before, .. } = self;
-        let is_within =
-            |millis: i64| after.is_none_or(|after| millis >= after) && before.is_none_or(|before| millis < before);
-        after.or(before).is_none() || Entry::try_from(entry.clone()).ok().is_none_or(|it| is_within(it.mtime_millis()))
+    /// Whether `entry` meets the criteria that supernodes of 0.4.0 ignore.
+    fn matches(&self, entry: &Entry) -> bool {
+        let uid = entry.metadata.get(UID).and_then(|text| unix_user(text));
+        self.mtime_after_millis.is_none_or(|after| entry.mtime_millis() >= after)
+            && self.mtime_before_millis.is_none_or(|before| entry.mtime_millis() < before)
+            && self.older.is_none_or(|older| entry.modified < older)
+            && self.owner.as_ref().is_none_or(|owner| entry.is_file() && entry.owner == *owner)
+            && self.unix_uid.is_none_or(|wanted| entry.is_file() && uid == Some(wanted))
     }
 }
 
@@ -103,20 +114,43 @@ impl Files<'_> {
         self.list_pages(request)
     }
 
-    /// Like [`crate::Client::search`], with further options.
+    /// Like [`crate::Client::search`], with further options. The pages report their [progress](Pages::progress).
     pub fn search_with(self, path: &RemotePath, query: SearchQuery, further: SearchOptions) -> Pages {
-        let SearchOptions { ignore_case, words, directories, details, .. } = further;
-        let request = wire::SearchRequest { ignore_case, words, directories, details, ..query.into_request(path) };
+        let request = wire::SearchRequest {
+            ignore_case: further.ignore_case,
+            words: further.words,
+            directories: further.directories,
+            details: further.details,
+            older_wall_millis: further.older.map(WallTime::as_millis),
+            mtime_after_millis: further.mtime_after_millis,
+            mtime_before_millis: further.mtime_before_millis,
+            owner: further.owner.clone(),
+            unix_uid: further.unix_uid,
+            ..query.into_request(path)
+        };
         let client = self.0.clone();
-        Pages::new(move |page_token| {
+        let progress = Arc::new(Mutex::new(None::<ScanProgress>));
+        let reported = Arc::clone(&progress);
+        let pages = Pages::new(move |page_token| {
             let client = client.clone();
+            let further = further.clone();
+            let progress = Arc::clone(&reported);
             let request = wire::SearchRequest { page_token, ..request.clone() };
             async move {
-                let mut reply: wire::SearchReply = client.read("search", request).await?;
-                reply.entries.retain(|entry| further.matches_time(entry));
-                Ok((parse_entries(reply.entries)?, reply.next_page_token))
+                let reply: wire::SearchReply = client.read("search", request).await?;
+                let mut entries = parse_entries(reply.entries)?;
+                // Any page may come from a supernode of 0.4.0, which reports no progress.
+                match reply.progress {
+                    Some(of_page) => {
+                        let mut progress = progress.lock();
+                        *progress = Some(progress.unwrap_or_default().after_page(of_page));
+                    }
+                    None => entries.retain(|entry| further.matches(entry)),
+                }
+                Ok((entries, reply.next_page_token))
             }
-        })
+        });
+        pages.with_progress(progress)
     }
 
     pub(super) fn list_pages(self, request: wire::ListRequest) -> Pages {

@@ -15,11 +15,13 @@ mod node_order;
 mod pages;
 mod query;
 mod replication;
+mod scan_progress;
 mod sso;
 mod sso_answer;
 mod survey;
 mod trash;
 mod tree;
+mod tree_usage;
 mod user;
 
 pub use crate::model::{
@@ -39,8 +41,10 @@ pub use identities::{SsoIdentities, SsoIdentity};
 pub use node_order::NodeOrder;
 pub use pages::Pages;
 pub use query::{ListOptions, SearchQuery};
+pub use scan_progress::ScanProgress;
 pub use sso::SsoAttempt;
 pub use sso_answer::SsoAnswer;
 pub(crate) use survey::Survey;
 pub use trash::TrashItem;
+pub use tree_usage::{AgeUsage, OwnerUsage, TreeUsage, TreeUsagePage, UnixUserUsage};
 pub use user::{Login, NewUser, Role, User, UserDefaults};

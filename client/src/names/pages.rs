@@ -3,11 +3,13 @@
 use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
 use super::Entry;
+use super::scan_progress::ScanProgress;
 use crate::error::Error;
 
 type Page<T> = Result<(Vec<T>, String), Error>;
@@ -28,6 +30,8 @@ pub struct Pages<T = Entry> {
     spawn: fn(BoxFuture<'static, Page<T>>) -> JoinHandle<Page<T>>,
     /// Set by the first fetch.
     total: Arc<OnceLock<Option<u64>>>,
+    /// Guards the progress of a search, which each fetch advances.
+    progress: Arc<Mutex<Option<ScanProgress>>>,
 }
 
 impl<T> Pages<T> {
@@ -45,6 +49,7 @@ impl<T> Pages<T> {
             prefetch: None,
             spawn: |page| tokio::spawn(page.in_current_span()),
             total: Arc::default(),
+            progress: Arc::default(),
         }
     }
 
@@ -55,6 +60,15 @@ impl<T> Pages<T> {
     /// For a sorted listing: the number of entries on all pages, at the time of the first fetched page.
     pub fn total(&self) -> Option<u64> {
         *self.total.get()?
+    }
+
+    pub(super) fn with_progress(self, progress: Arc<Mutex<Option<ScanProgress>>>) -> Self {
+        Self { progress, ..self }
+    }
+
+    /// For a search: the progress of the pages that were fetched so far. Supernodes of 0.4.0 report none.
+    pub fn progress(&self) -> Option<ScanProgress> {
+        *self.progress.lock()
     }
 
     /// Resumes at `token`, which must come from [`Pages::next_page_token`] of a listing with the same arguments.

@@ -212,6 +212,22 @@ async fn names_are_listed_searched_moved_and_deleted() {
     user.dbfs(&["mv", "/me/x", "other:/me/y"]).await.fails(3, "E_NO_PROFILE");
 }
 
+#[tokio::test]
+async fn supernodes_that_ignore_criteria_cause_no_wrong_result() {
+    let user = User::new().await;
+    user.upload("/me/a", b"text").await;
+    for criterion in [["--owner", "me"], ["--older", "1d"], ["--modified-before", "1d"]] {
+        let found = user.dbfs(&["search", "/me", "*", criterion[0], criterion[1]]).await.succeeds();
+        assert_eq!(found, "/me/a\n", "{criterion:?}");
+    }
+    for criterion in [["--owner", "bob"], ["--owner", "me/7"], ["--older", "1970-01-01"], ["--modified-after", "1d"]] {
+        let found = user.dbfs(&["search", "/me", "*", criterion[0], criterion[1]]).await.succeeds();
+        assert_eq!(found, "", "{criterion:?}");
+    }
+    let summed = user.dbfs(&["du", "/me", "--by", "user"]).await;
+    assert!(summed.out.is_empty() && summed.err.contains("E_FEATURE_LEVEL"), "{summed:?}");
+}
+
 /// Unicode direction marks are escaped only on a terminal. A pipe receives the exact path.
 #[tokio::test]
 async fn piped_names_are_not_escaped() {

@@ -1,8 +1,8 @@
-//! Lists and finds files and directories. File content has its own routes.
+//! Lists, finds and sums files and directories. File content has its own routes.
 
 use std::collections::BTreeMap;
 
-use client::names::{self, BrowseOptions, Entry, ListOptions, ListOrder, SearchOptions};
+use client::names::{self, BrowseOptions, Entry, ListOptions, ListOrder, SearchOptions, TreeUsagePage};
 use common::time::WallTime;
 use common::units::ByteCount;
 use serde::Deserialize;
@@ -91,15 +91,23 @@ pub(super) struct SearchQuery {
     /// The earliest time of storing, in milliseconds since the Unix epoch.
     #[param(format = "uint64")]
     newer_millis: Option<u64>,
+    /// Finds entries that were stored before this time.
+    #[param(format = "uint64")]
+    older_millis: Option<u64>,
     /// Finds entries whose `mtime_millis` is this time or later.
     mtime_after_millis: Option<i64>,
     /// Finds entries whose `mtime_millis` is earlier than this time.
     mtime_before_millis: Option<i64>,
+    /// Finds the files of this user, or with `(removed)` those of removed users without an heir.
+    owner: Option<String>,
+    /// Finds the files of this Unix user of a mount.
+    #[param(format = "uint32")]
+    unix_uid: Option<u32>,
     /// Ignores letter case and Unicode form.
     ignore_case: Option<bool>,
     /// Splits `pattern` at white space. Every word must match, in any order.
     words: Option<bool>,
-    /// Also finds directories and buckets, unless a size is given.
+    /// Also finds directories and buckets, unless a size, `owner` or `unix_uid` is given.
     directories: Option<bool>,
     /// Adds `details` to each entry.
     details: Option<bool>,
@@ -110,7 +118,7 @@ pub(super) struct SearchQuery {
     limit: Option<u32>,
 }
 
-/// Finds files and directories by name, size and age.
+/// Finds files and directories by name, size, age and owner.
 #[utoipa::path(get, path = "/api/v1/search", tag = "files", params(SearchQuery),
     responses((status = OK, description = "One page of entries", body = Page<Entry>)))]
 pub(super) async fn search_files(
@@ -131,8 +139,29 @@ pub(super) async fn search_files(
     further.details = query.details.unwrap_or_default();
     further.mtime_after_millis = query.mtime_after_millis;
     further.mtime_before_millis = query.mtime_before_millis;
+    further.older = query.older_millis.map(WallTime::from_millis);
+    further.owner = query.owner;
+    further.unix_uid = query.unix_uid;
     let pages = caller.files().search_with(&parse_path_or_root(query.path.as_deref())?, criteria, further);
     Page::fetch(pages, query.page_token).await.map(Json)
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SumQuery {
+    /// A directory or a file. Default: `/`.
+    #[param(example = "/team")]
+    path: Option<String>,
+    /// The `next_page_token` of the previous page.
+    page_token: Option<String>,
+}
+
+/// Sums the files at or below a path, by owner and by age. Each page covers one part of the tree.
+#[utoipa::path(get, path = "/api/v1/usage", tag = "files", params(SumQuery),
+    responses((status = OK, description = "The sums of one part of the tree", body = TreeUsagePage)))]
+pub(super) async fn sum_files(caller: Caller, Query(query): Query<SumQuery>) -> Result<Json<TreeUsagePage>, Problem> {
+    let path = parse_path_or_root(query.path.as_deref())?;
+    Ok(Json(caller.files().sum_tree_page(&path, query.page_token.unwrap_or_default()).await?))
 }
 
 #[derive(Deserialize, IntoParams)]

@@ -37,6 +37,7 @@ pub(crate) fn routes() -> OpenApiRouter<Gateway> {
     OpenApiRouter::new()
         .routes(routes!(entries::list_directory))
         .routes(routes!(entries::search_files))
+        .routes(routes!(entries::sum_files))
         .routes(routes!(entries::stat_entry))
         .routes(routes!(locks::list_locks))
         .routes(routes!(changes::watch_changes))

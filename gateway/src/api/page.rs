@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU32;
 
-use client::names::Pages;
+use client::names::{Pages, ScanProgress};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -21,17 +21,25 @@ pub(crate) struct Page<T> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     total: Option<u64>,
+    /// The share of this page in a search. Other lists lack it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = ScanProgress)]
+    progress: Option<ScanProgress>,
 }
 
 impl<T> Page<T> {
     pub(super) fn new(items: Vec<impl Into<T>>, next_page_token: Option<String>) -> Self {
-        Self { items: items.into_iter().map(Into::into).collect(), next_page_token, total: None }
+        Self { items: items.into_iter().map(Into::into).collect(), next_page_token, total: None, progress: None }
     }
 
     pub(crate) async fn fetch(pages: Pages<impl Into<T>>, token: Option<String>) -> Result<Self, Problem> {
         let mut pages = pages.starting_at(token.unwrap_or_default());
         let items = pages.next_page().await?.unwrap_or_default();
-        Ok(Self { total: pages.total(), ..Self::new(items, pages.next_page_token().map(str::to_owned)) })
+        Ok(Self {
+            total: pages.total(),
+            progress: pages.progress(),
+            ..Self::new(items, pages.next_page_token().map(str::to_owned))
+        })
     }
 }
 

@@ -12,6 +12,8 @@ pub(super) type Meanings = BTreeMap<String, String>;
 pub(super) fn of_all_types() -> Vec<Meanings> {
     vec![
         of::<client::names::Entry>("entry: "),
+        of::<client::names::OwnerUsage>("du --by user: "),
+        of::<client::names::AgeUsage>("du --by age: "),
         of::<client::upload::UploadDetails>("upload: "),
         of::<client::upload::Appended>("append: "),
         of::<client::names::Deleted>("delete: "),

@@ -7,7 +7,7 @@ pub(super) const KEY: &str = "0123456789abcdef0123456789abcdef0123456789abcdef01
 pub(super) const SUCCESSES: &[(&str, &[&str])] = &[
     ("upload --dry-run", &["upload", "-n", "FILE", "/admin/f"]),
     ("upload", &["upload", "--meta", "a=b", "FILE", "/admin/f"]),
-    ("upload", &["upload", "FILE", "/admin/g"]),
+    ("upload", &["upload", "--meta", "posix.uid=1001", "FILE", "/admin/g"]),
     ("upload", &["upload", "-r", "TREE", "/admin/t"]),
     ("update --dry-run", &["update", "-n", "FILE", "/admin/f"]),
     ("update", &["update", "FILE", "/admin/f"]),
@@ -18,6 +18,8 @@ pub(super) const SUCCESSES: &[(&str, &[&str])] = &[
     ("list", &["list", "/"]),
     ("search", &["search", "f"]),
     ("du", &["du", "/admin"]),
+    ("du --by user", &["du", "/admin", "--by", "user"]),
+    ("du --by age", &["du", "/admin", "--by", "age"]),
     ("stat", &["stat", "/admin/f"]),
     ("stat", &["stat", "/admin/f", "/admin/g"]),
     ("bytes", &["cat", "/admin/f"]),

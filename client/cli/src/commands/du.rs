@@ -9,6 +9,7 @@ use common::path::RemotePath;
 use common::units::ByteCount;
 use serde::Serialize;
 
+use crate::commands::du_by::{self, Grouping};
 use crate::commands::list;
 use crate::context::Context;
 use crate::output::console::{Colour, Console};
@@ -26,12 +27,15 @@ const SMALL_TREE_FILES: u64 = 10_000;
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 Sizes count the current version of each file that you may list, without replicas and the trash. \
-In a pipe, each line has the exact bytes, the number of files and the path, separated by tabs.
+In a pipe, each line has the exact bytes, the number of files and the path, separated by tabs. \
+With --by, the user or the age comes before the path.
 
 Examples:
   dbfs du /admin                 each directory in /admin, then the total
   dbfs du -s /admin/photos       only the total
   dbfs du /                      each bucket that you can access
+  dbfs du /admin --by user       the space that each user holds
+  dbfs du /admin --by age        the space that old files hold
   dbfs du -d 3 /admin | sort -n  the largest directories last")]
 pub struct Args {
     /// Remote paths, or patterns in quotes; by default, the buckets that you own
@@ -46,6 +50,9 @@ pub struct Args {
     /// Show files as well as directories
     #[arg(short, long)]
     all: bool,
+    /// Divide the total of each PATH by user or by age, instead of by directory
+    #[arg(long, value_name = "KEY", conflicts_with_all = ["depth", "all"])]
+    by: Option<Grouping>,
 }
 
 /// One line of the result.
@@ -89,7 +96,10 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     };
     if remotes.is_empty() {
         for bucket in list::default_paths(context, &connection).await? {
-            report.print_tree(&bucket).await?;
+            match args.by {
+                Some(by) => du_by::print(context, &connection.client, &bucket, by).await?,
+                None => report.print_tree(&bucket).await?,
+            }
         }
         return Ok(());
     }
@@ -97,10 +107,10 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let resolved = resolve::expand(context, &connection.client, &place, &remotes, NestedSources::Keep).await?;
     for entry in resolved.entries() {
         let entry = entry?;
-        if entry.is_file() {
-            report.print(&Usage::of_file(&entry))?;
-        } else {
-            report.print_tree(&entry.path).await?;
+        match args.by {
+            Some(by) => du_by::print(context, &connection.client, &entry.path, by).await?,
+            None if entry.is_file() => report.print(&Usage::of_file(&entry))?,
+            None => report.print_tree(&entry.path).await?,
         }
     }
     Ok(())

@@ -15,8 +15,8 @@ use proto::names::v1::{
     PutFilesReply, PutFilesRequest, Refusal, RenameRequest, ReportCacheUseReply, ReportCacheUseRequest, ResolveOutcome,
     ResolveReply, ResolveRequest, RetireClusterReply, RetireClusterRequest, SearchReply, SearchRequest,
     SetBucketRequest, SetPasswordRequest, SetQuotaRequest, SetRepairReply, SetRepairRequest, SetRoleRequest,
-    SetUserEnabledRequest, StatOutcome, StatRequest, StatusReply, StatusRequest, UploadSession, UploadState,
-    UploadStatus, User, WhoAmIRequest,
+    SetUserEnabledRequest, StatOutcome, StatRequest, StatusReply, StatusRequest, SumTreeReply, SumTreeRequest,
+    UploadSession, UploadState, UploadStatus, User, WhoAmIRequest,
 };
 use proto::{IDEMPOTENCY_BORN_HEADER, IDEMPOTENCY_KEY_HEADER};
 use tonic::metadata::MetadataMap;
@@ -349,6 +349,8 @@ impl Names for Supernode {
             Ok(SearchReply {
                 entries: found.map(|(path, version)| version.entry(path)).collect(),
                 next_page_token: String::new(),
+                // Like a supernode of 0.4.0, the fake ignores the criteria of later releases.
+                progress: None,
             })
         };
         self.answer_as_member("search", request, search).await
@@ -440,6 +442,7 @@ impl Names for Supernode {
     refused! {
         list_buckets(ListBucketsRequest) -> ListBucketsReply;
         set_bucket(SetBucketRequest) -> Bucket;
+        sum_tree(SumTreeRequest) -> SumTreeReply;
         report_cache_use(ReportCacheUseRequest) -> ReportCacheUseReply;
         batch_open_upload(BatchOpenUploadRequest) -> BatchOpenUploadReply;
     }

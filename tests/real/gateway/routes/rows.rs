@@ -42,6 +42,7 @@ const FILES: &[Row] = &[
     ("GET zip/{path}", READ, |_, _| read("zip/team/docs", CONTENT)),
     ("GET list", LIST, |_, _| read("list?path=/team/docs", "report.pdf")),
     ("GET search", "f++ff+++", |_, _| read("search?pattern=report", "report.pdf")),
+    ("GET usage", LIST, |_, _| read("usage?path=/team/docs", "unix_users")),
     ("GET changes", LIST, |all, name| {
         all.team.change("PATCH buckets/team", json!({"changes": true}));
         let cursor = all.team.installation.run(["watch", "/team", "--print-cursor"]).ok().out;

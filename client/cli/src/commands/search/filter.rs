@@ -1,12 +1,9 @@
-//! The search criteria that the command applies to the results of the supernodes.
-//!
-//! They are not fields of the request, because an older supernode would ignore such fields and return files that do not
-//! match. Filtering in the client also means that the servers never run a user's regular expression.
+//! The search criteria that the command applies to the results of the supernodes. The servers therefore never run a
+//! user's regular expression.
 
 use std::str::FromStr;
 
 use common::path::RemotePath;
-use common::time::WallTime;
 use proto::error::ErrorCode;
 use regex::{Regex, RegexBuilder};
 
@@ -21,8 +18,6 @@ const REGEX_BYTES_MAX: usize = 16 << 20;
 pub(super) struct Filter {
     /// `None` if the pattern is evaluated by the supernodes instead.
     pub(super) name: Option<NameFilter>,
-    /// Matches files that were stored before this time.
-    pub(super) older: Option<WallTime>,
     pub(super) metadata: Vec<MetadataFilter>,
 }
 
@@ -30,8 +25,7 @@ impl Filter {
     /// Whether `file`, which is below the searched directory `root`, matches.
     pub(super) fn matches(&self, root: &RemotePath, file: &Entry) -> bool {
         let relative = file.path.as_str().strip_prefix(root.as_str()).unwrap_or_default().trim_start_matches('/');
-        self.older.is_none_or(|older| file.modified < older)
-            && self.metadata.iter().all(|filter| filter.matches(file))
+        self.metadata.iter().all(|filter| filter.matches(file))
             && self.name.as_ref().is_none_or(|filter| filter.matches(relative))
     }
 }

@@ -1,6 +1,7 @@
-//! `dbfs search`: finds files by name, size, age and metadata.
+//! `dbfs search`: finds files by name, size, age, owner and metadata.
 
 mod filter;
+mod owner;
 
 use common::path::RemotePath;
 
@@ -9,11 +10,13 @@ use crate::commands::public::PublicPaths;
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::human;
+use crate::output::progress::ScanDisplay;
 use crate::transfer::remote::Remote;
 use client::names::{Entry, SearchOptions, SearchQuery};
 use filter::{Filter, MetadataFilter, NameFilter};
+use owner::OwnerFilter;
 
-/// Finds files by name, size, age and metadata.
+/// Finds files by name, size, age, owner and metadata.
 #[derive(Clone, Debug, clap::Args)]
 #[command(
     override_usage = "dbfs search [OPTIONS] [PATH] <PATTERN>",
@@ -28,10 +31,11 @@ Examples:
   dbfs search -i --regex '[.]jpe?g$'        .jpg, .JPG, .jpeg and so on
   dbfs search '*' --meta state=draft --older 90d
   dbfs search /admin --modified-before 2020-01-01
+  dbfs search /admin --owner bob --modified-before 365d
   dbfs search '*.tmp' -0 | xargs -0 dbfs delete --no-glob"
 )]
 pub struct Args {
-    /// A word or a quoted pattern. An optional PATH before it limits the search to that directory. With
+    /// A word or a quoted pattern. An optional PATH before it limits the search to that directory. With --owner,
     /// --modified-before or --modified-after, a PATH needs no pattern
     #[arg(required = true, num_args = 1..=2, value_name = "PATTERN")]
     arguments: Vec<String>,
@@ -62,6 +66,10 @@ pub struct Args {
     /// Like --older, for the file's own modification time
     #[arg(long, value_name = "WHEN")]
     modified_before: Option<String>,
+    /// Find only files of this user, or of '(removed)'. USER/UNIX-USER and '*/UNIX-USER' select a Unix user of a mount
+    /// with --allow-other
+    #[arg(long, value_name = "USER", conflicts_with = "directories")]
+    owner: Option<OwnerFilter>,
     /// Find only files with this metadata key, or this key and value (repeatable; all must match)
     #[arg(long, value_name = "KEY[=VALUE]")]
     meta: Vec<MetadataFilter>,
@@ -79,24 +87,38 @@ pub struct Args {
 /// Runs the command. An empty result is not a failure.
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let (place, pattern) = split_arguments(&args)?;
+    let mut options = parse_options(context, &args)?;
     let (query, filter) = parse_criteria(context, &args, pattern)?;
-    let options = parse_options(context, &args)?;
+    if query.newer.zip(options.older).is_some_and(|(newer, older)| newer >= older) {
+        return Err(Failure::usage("--newer and --older select an empty range of times")
+            .hint("give --newer the earlier time, for example --newer 30d --older 7d"));
+    }
     let connection = context.connection(place.as_ref().and_then(|place| place.profile.as_deref())).await?;
     let path = place.map_or_else(RemotePath::root, |place| place.path);
+    if let Some(owner) = &args.owner {
+        options.owner.clone_from(&owner.user);
+        options.unix_uid = owner.unix_uid(&path).await?;
+    }
     let mut left = args.limit.unwrap_or(usize::MAX);
     let mut is_first = true;
     let mut public = PublicPaths::look_up(&connection.client, [&path]);
     let mut pages = connection.client.files().search_with(&path, query, options);
+    let display = ScanDisplay::start(&context.console, &context.seams.clock, "searching");
     while left > 0
         && let Some(mut page) = pages.next_page().await?
     {
+        display.update(pages.progress().unwrap_or_default());
         page.retain(|file| filter.matches(&path, file));
         page.truncate(left);
         left -= page.len();
         public.wait(context).await;
+        if !page.is_empty() && context.console.is_screen() {
+            context.console.clear_bar();
+        }
         show(context, &args, &page, &public, is_first)?;
         is_first &= page.is_empty();
     }
+    drop(display);
     let is_plain = !(args.ignore_case || args.words || args.directories || args.regex);
     if is_first && left > 0 && is_plain && pattern.is_some_and(|text| text != "*") && !context.console.is_json() {
         context.console.note("no file matches; try -i (any letter case), -w (words in any order) or -d (directories)");
@@ -106,10 +128,12 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 
 /// Returns the directory to search, and the pattern, as far as they are given.
 fn split_arguments(args: &Args) -> Result<(Option<Remote>, Option<&str>), Failure> {
-    let is_by_time = args.modified_after.is_some() || args.modified_before.is_some();
+    let needs_no_pattern = args.owner.is_some() || args.modified_after.is_some() || args.modified_before.is_some();
     match args.arguments.as_slice() {
         [only] => match only.parse::<Remote>() {
-            Ok(place) if is_by_time && !args.regex && !common::glob::has_wildcard(only) => Ok((Some(place), None)),
+            Ok(place) if needs_no_pattern && !args.regex && !common::glob::has_wildcard(only) => {
+                Ok((Some(place), None))
+            }
             _ => Ok((None, Some(only.as_str()))),
         },
         [place, pattern] => Ok((Some(place.parse()?), Some(pattern.as_str()))),
@@ -124,6 +148,7 @@ fn parse_options(context: &Context, args: &Args) -> Result<SearchOptions, Failur
     options.words = args.words;
     options.directories = args.directories;
     options.ignore_case = args.ignore_case && !args.regex;
+    options.older = args.older.as_deref().map(|text| human::time(text, now)).transpose()?;
     options.mtime_after_millis = parse_time(args.modified_after.as_deref())?;
     options.mtime_before_millis = parse_time(args.modified_before.as_deref())?;
     if options.mtime_after_millis.zip(options.mtime_before_millis).is_some_and(|(after, before)| after >= before) {
@@ -136,12 +161,7 @@ fn parse_options(context: &Context, args: &Args) -> Result<SearchOptions, Failur
 /// Splits the criteria into a query for the supernodes and a filter for its results.
 fn parse_criteria(context: &Context, args: &Args, text: Option<&str>) -> Result<(SearchQuery, Filter), Failure> {
     let now = context.seams.clock.wall();
-    let parse_time = |text: Option<&str>| text.map(|text| human::time(text, now)).transpose();
-    let (newer, older) = (parse_time(args.newer.as_deref())?, parse_time(args.older.as_deref())?);
-    if newer.zip(older).is_some_and(|(newer, older)| newer >= older) {
-        return Err(Failure::usage("--newer and --older select an empty range of times")
-            .hint("give --newer the earlier time, for example --newer 30d --older 7d"));
-    }
+    let newer = args.newer.as_deref().map(|text| human::time(text, now)).transpose()?;
     let (size_min, size_max) = args.size.as_deref().map(human::size_range).transpose()?.unwrap_or_default();
     let name = text.filter(|_| args.regex).map(|text| NameFilter::regex(text, args.ignore_case)).transpose()?;
     let pattern = match text.filter(|_| !args.regex) {
@@ -150,7 +170,7 @@ fn parse_criteria(context: &Context, args: &Args, text: Option<&str>) -> Result<
         None => "*".to_owned(),
     };
     let query = SearchQuery { pattern, size_min, size_max, newer, page_entries_max: None };
-    Ok((query, Filter { name, older, metadata: args.meta.clone() }))
+    Ok((query, Filter { name, metadata: args.meta.clone() }))
 }
 
 fn show(
