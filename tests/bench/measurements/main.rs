@@ -31,6 +31,7 @@ mod records;
 mod replication;
 mod s3;
 mod scale;
+mod scans;
 mod servers;
 mod side_by_side;
 mod snapshots;
@@ -126,6 +127,8 @@ enum Scenario {
     MillionRecords,
     /// Measures lists, searches and restarts with ten million names
     TenMillionNames,
+    /// Times `dbfs du --by` and the criteria of `dbfs search` with a million files
+    Scans,
 }
 
 impl Scenario {
@@ -156,6 +159,7 @@ impl Scenario {
             Self::MillionChunks => run.repeat(scale::measure_million_chunks),
             Self::MillionRecords => run.repeat(records::measure_open_with_million_records),
             Self::TenMillionNames => run.repeat(scale::measure_ten_million_names),
+            Self::Scans => run.repeat(scans::measure_scans),
         }
         Ok(())
     }

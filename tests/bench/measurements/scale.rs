@@ -64,6 +64,11 @@ COMMIT;
 
 /// Starts an installation with the files of [`GENERATE`], and waits for its search index.
 pub(crate) async fn start_with_names(names: &str) -> Installation {
+    start_with_rows(&GENERATE.replace("NAMES", names)).await
+}
+
+/// Starts an installation with one file, runs the SQL `script` on its tables, and waits for its search index.
+pub(crate) async fn start_with_rows(script: &str) -> Installation {
     let mut installation = Installation::start(Shape::SMALLEST);
     let clock = Clock::real();
     let name = &installation.processes[0].name.clone();
@@ -78,7 +83,7 @@ pub(crate) async fn start_with_names(names: &str) -> Installation {
     restart(&mut installation, name, || {
         consensus::derived::open_writer(&state, &common::encryption::Cipher::NONE)
             .unwrap()
-            .execute_batch(&GENERATE.replace("NAMES", names))
+            .execute_batch(script)
             .unwrap();
     });
     let begun = clock.now();
@@ -140,7 +145,7 @@ async fn measure_browsing(client: &Client) {
     for pattern in ["ZEBRA", "no such name", "JPG 0765432", "img 4711", "img 471", "*.JPG"] {
         let query = SearchQuery { pattern: pattern.to_owned(), page_entries_max, ..SearchQuery::default() };
         print_median(&format!("first 100 entries with -iwd {pattern}"), async || {
-            let mut pages = client.files().search_with(&RemotePath::root(), query.clone(), loose);
+            let mut pages = client.files().search_with(&RemotePath::root(), query.clone(), loose.clone());
             let mut found = 0;
             while found < 100
                 && let Some(page) = pages.next_page().await.unwrap()
