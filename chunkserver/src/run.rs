@@ -18,6 +18,7 @@ use futures::future::BoxFuture;
 use proto::CONTROL_MESSAGE_BYTES_MAX;
 use proto::backup::v1::cluster_metadata_server::ClusterMetadataServer;
 use proto::files::v1::files_server::FilesServer;
+use proto::load::v1::meters_server::MetersServer;
 use proto::nodes::v1::nodes_server::NodesServer;
 use proto::nodes::v1::pulls_server::PullsServer;
 use proto::overlay::v1::overlay_server::OverlayServer;
@@ -25,6 +26,7 @@ use proto::server::v1::server_server::ServerServer;
 use raft_server::inspect::InspectService;
 use raft_server::process::{Error, Process, bind, member_record};
 use server::control::Routes;
+use server::load::service::MeterService;
 use server::metrics::MetricTable;
 use server::seams::Seams;
 use server::threads::Threads;
@@ -202,6 +204,7 @@ fn routes(cluster: &Arc<Cluster>, overlay: &Arc<Overlay>, puller: &Arc<Puller>) 
         dispatcher: cluster.dispatcher.clone(),
         lane: cluster.requests.clone(),
     };
+    let meter = MeterService { dispatcher: cluster.dispatcher.clone(), lane: cluster.node_requests.clone() };
     let overlay = OverlayServer::new(OverlayService(Arc::clone(overlay)));
     Routes::new()
         .with_revoked_keys(cluster.names.revoked_keys.clone())
@@ -209,6 +212,7 @@ fn routes(cluster: &Arc<Cluster>, overlay: &Arc<Overlay>, puller: &Arc<Puller>) 
         .with(overlay)
         .with(ServerServer::new(inspect))
         .with_internal(nodes)
+        .with_internal(MetersServer::new(meter))
         .with_internal(PullsServer::new(PullsService(Arc::clone(puller))))
         .with_internal(metadata)
 }

@@ -17,7 +17,7 @@ use tonic::{Code, Status};
 
 use crate::acl::Acl;
 use crate::bulk::frame::{DataHead, FrameType, HEADER_BYTES, Header, RequestNumber};
-use crate::bulk::grant::tests::{grant, keys};
+use crate::bulk::grant::tests::{grant, grant_with_load_key, keys};
 use crate::bulk::grant::{Grant, Operation};
 use crate::bulk::message::{Body, Failure, GetEnd, GetRequest, Goodbye, Hello, PutBegin, PutEnd};
 use crate::bulk::receipt::{Copy, Receipt, Statement};
@@ -158,7 +158,7 @@ fn mutated_grants_receipts_and_tickets_are_not_authentic() {
     run(&[
         Target::protected(
             "grant",
-            [Operation::Read, Operation::WriteDelegate { primary: NodeId::new(8) }].map(grant),
+            [grant_with_load_key(), grant(Operation::WriteDelegate { primary: NodeId::new(8) })],
             |grant| grant.seal(keys().current().unwrap()),
             move |bytes| Grant::open(bytes, &keys(), node, now).ok(),
             <[u8]>::to_vec,

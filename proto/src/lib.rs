@@ -138,6 +138,8 @@ pub mod gateway {
     generated!(pub, "gateway");
 }
 
+pub mod load;
+
 pub mod machines;
 
 pub mod buckets;
@@ -227,6 +229,8 @@ pub const AUTHORIZATION_HEADER: &str = "authorization";
 
 /// Metadata key under which a gateway forwards its user's IP address. Servers ignore it unless the caller is a gateway.
 pub const FORWARDED_FOR_HEADER: &str = "dbfs-forwarded-for";
+/// Metadata key under which a mount states its id, in decimal. It only labels the load of the request's user.
+pub const MOUNT_ID_HEADER: &str = "dbfs-mount-id";
 /// Metadata key that carries the idempotency key of a request that must not be applied twice (deletions, renames,
 /// changes to users). The value is 32 hexadecimal digits, chosen once and reused for retries (P4). Uploads carry their
 /// key in `OpenUpload`.

@@ -12,6 +12,8 @@ use common::time::ClusterTime;
 use prost::Message;
 use quick_cache::sync::Cache;
 
+use crate::load::LoadKey;
+
 generated!(pub, "ticket");
 
 pub use v1::Body;
@@ -50,6 +52,11 @@ impl Body {
     /// The login for which the ticket was issued.
     pub const fn principal(&self) -> Principal {
         Principal { user: UserId::new(self.user_id), generation: self.token_generation, login: self.login_id }
+    }
+
+    /// The account of the ticket's load. A ticket from a supernode of release 0.4.0 names only the user.
+    pub fn charged_key(&self) -> LoadKey {
+        self.load_key.unwrap_or_else(|| LoadKey::of_user(self.principal().user))
     }
 }
 
@@ -198,6 +205,7 @@ mod tests {
             login_id: 5,
             names_timeline: 0,
             names_epoch: None,
+            load_key: None,
             purpose: Some(Purpose::Read(v1::Read {
                 path_digest: Vec::new().into(),
                 version: 3,

@@ -7,6 +7,7 @@ use common::error::Kind;
 use common::ids::UserId;
 use proto::error::{ErrorCode, RpcError};
 use proto::kv::shard_of;
+use proto::load::LoadKey;
 use proto::rights::Rights;
 use proto::ticket::Purpose;
 
@@ -20,6 +21,7 @@ pub(crate) struct Access {
     pub(crate) store: Arc<Store>,
     pub(crate) rights: Rights,
     pub(crate) user: UserId,
+    pub(crate) load_key: LoadKey,
     /// When the ticket was issued. This field and `expires_millis` use the cluster time of the supernodes.
     pub(crate) issued_millis: u64,
     pub(crate) expires_millis: u64,
@@ -38,6 +40,7 @@ impl Node {
             store,
             rights: Rights::from_known_bits(allowed.rights),
             user: body.principal().user,
+            load_key: body.charged_key(),
             issued_millis: body.issued_millis,
             expires_millis: body.expires_millis,
         })

@@ -75,8 +75,9 @@ where
     if let Some((peer, access)) = Peer::of(&request).zip(access.as_ref()) {
         peer.authenticated(access.user);
     }
+    let load_key = access.as_ref().map(|access| access.load_key).unwrap_or_default();
     let (access, clock) = (access.filter(|_| node.config.log_requests), node.seams.clock.clone());
-    node.dispatcher.serve(&node.requests, call, request, |request| {
+    node.dispatcher.serve_for(&node.requests, call, request, load_key, |request| {
         let (begun, key) = (clock.now(), access.as_ref().and_then(|_| first_key(&request)).cloned());
         handler(Arc::clone(node), request).inspect(move |outcome| {
             if let Some(access) = access {

@@ -15,6 +15,7 @@ use raft_server::group_error::group_error;
 use server::admission::Admission;
 use server::background::PeriodicLoop;
 use server::dispatch::{Dispatcher, QuorumCheck};
+use server::load::meter::LoadMeter;
 
 use super::api::manifest_cache::ManifestCache;
 use super::leadership::Leadership;
@@ -116,6 +117,7 @@ impl Cluster {
                 clock: parts.clock.clone(),
                 random: parts.random.clone(),
                 metrics: parts.metrics.requests.clone(),
+                load: LoadMeter::new(parts.clock.clone(), parts.metrics.requests.clone()),
                 // A seal waits for its outcome as long as its caller allows.
                 request_time_max: None,
                 has_quorum: {

@@ -144,6 +144,7 @@ impl Sources {
             epoch: context.epoch(),
             expires: context.now() + self.cluster.config.timings.grant_lifetime.get() + BACKGROUND_PATIENCE,
             principal: self.principal,
+            load_key: None,
         };
         let sealed = context.keys().current().map(|key| wrap(grant.seal(key)));
         let grant = sealed.ok_or_else(|| failure::from_grant_error(me, grant::Error::UnknownKey))?;

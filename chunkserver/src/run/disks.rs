@@ -184,6 +184,7 @@ impl Node {
             random: self.seams.random.clone(),
             settings: config.data_plane.clone(),
             counters,
+            load: self.cluster.dispatcher.load.clone(),
         })?;
         let pace = self.cluster.periodic_loop("link_probes", link_probes::PERIOD);
         process.run("the probes of data links", link_probes::run(plane.clone(), self.seams.network.clone(), pace));

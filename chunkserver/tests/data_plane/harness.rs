@@ -35,7 +35,8 @@ use proto::bulk::put::Put;
 use proto::bulk::receipt::Receipt;
 use proto::registry::v1::TicketRules;
 use proto::ticket::Principal;
-use server::metrics::MetricTable;
+use server::load::meter::LoadMeter;
+use server::metrics::{MetricTable, RequestMetrics};
 
 pub(crate) const CLUSTER: &str = "alpha";
 pub(crate) const CLUSTER_ID: ClusterId = ClusterId::new([0xc1; 16]);
@@ -78,6 +79,7 @@ pub(crate) struct Node {
     pub(crate) names: NamesView,
     pub(crate) store: Store,
     pub(crate) plane: DataPlane,
+    pub(crate) requests: RequestMetrics,
     pub(crate) shutdown: Shutdown,
     pub(crate) serving: tokio::task::JoinHandle<()>,
 }
@@ -148,6 +150,7 @@ impl Cluster {
             let names = NamesView::new(clock.clone());
             // Keep the node's view of the names group valid for longer than any test runs.
             names.learn(clock.now() + Duration::from_secs(3600), TicketRules::default());
+            let requests = RequestMetrics::create(&[]).unwrap();
             let plane = DataPlane::new(Parts {
                 store: store.clone(),
                 context: context.clone(),
@@ -160,6 +163,7 @@ impl Cluster {
                 random: Random::seeded(number),
                 settings: settings.clone(),
                 counters: DataPlaneCounters::create(&[]).unwrap(),
+                load: LoadMeter::new(clock.clone(), requests.clone()),
             })
             .unwrap();
             let listener = network.bind("127.0.0.1:0").await.unwrap();
@@ -167,7 +171,7 @@ impl Cluster {
             let shutdown = Shutdown::new();
             let tls = Reloadable::new(identity.server_config(ALPN_BULK).unwrap());
             let serving = task::spawn(serve(listener, tls, plane.clone(), shutdown.clone()));
-            nodes.push(Node { id, address, context, names, store, plane, shutdown, serving });
+            nodes.push(Node { id, address, context, names, store, plane, requests, shutdown, serving });
         }
         let ca_pem = authority.certificate_pem().to_owned();
         let cluster = Self { nodes, key, clock, network, ca_pem, node_keys, directory };
@@ -242,6 +246,7 @@ impl Cluster {
             epoch: Epoch::new(5),
             expires: self.nodes[node].context.now() + Duration::from_secs(120),
             principal: Principal { user: UserId::new(1), generation: 1, login: 1 },
+            load_key: None,
         }
     }
 

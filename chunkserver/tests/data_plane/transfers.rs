@@ -14,6 +14,23 @@ use super::harness::{attempt_id, content, get, put, small_put};
 const MIB: usize = 1 << 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn load_counts_only_at_the_node_that_serves_the_client() {
+    let cluster = cluster(2).await;
+    let length = 3 * MIB as u64;
+    let mut client = cluster.connect(0).await;
+    put(&mut client, &cluster.put_request(1, None), &content(3 * MIB, 1)).await.unwrap();
+    get(&mut client, &cluster.get_request(0, 1, 0, length)).await.unwrap();
+    // A node that fills its cache presents the reader's grant.
+    let mut node = cluster.connect_as(cluster.node_tls(1), 1, 1).await;
+    get(&mut node, &cluster.get_request(1, 1, 0, length)).await.unwrap();
+    let counted = |node: usize| {
+        let metrics = &cluster.nodes[node].requests;
+        [metrics.client_requests.get(), metrics.client_read_bytes.get(), metrics.client_written_bytes.get()]
+    };
+    assert_eq!([counted(0), counted(1)], [[2, length, length], [0, 0, 0]]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_chunk_of_any_length_is_stored_twice() {
     let cluster = cluster(2).await;
     let keys = DataPlaneKeys::new(vec![cluster.key.clone()]);

@@ -12,12 +12,12 @@
 //!
 //! # Format
 //!
-//! A grant has 142 bytes. Sizes are in bytes, and integers are big endian. Operations 2 and 4 are accepted only from
-//! the peer node named in the grant.
+//! A grant has 142 bytes, plus those of its load key. Sizes are in bytes, and integers are big endian. Operations 2 and
+//! 4 are accepted only from the peer node named in the grant.
 //!
 //! | Size | Field |
 //! |---|---|
-//! | 1 | version, 3 |
+//! | 1 | version: 3, or 4 with a load key |
 //! | 1 | operation: 1 write as primary, 2 write as delegate, 3 read, 4 copy between nodes |
 //! | 8 | key id |
 //! | 8 | node that serves the request |
@@ -30,6 +30,7 @@
 //! | 8 | epoch |
 //! | 8 | expiry in milliseconds of cluster time, exclusive |
 //! | 8, 8, 8 | user, user generation, login number |
+//! | any | only in version 4: a `LoadKey` of `load.proto` |
 //! | 32 | HMAC-SHA-256 with the data-plane key over `dbfs-grant-3:` and the fields above |
 
 use crate::error::ErrorCode;
@@ -38,7 +39,9 @@ use bytes::{Buf, BufMut};
 use common::error::Kind;
 use common::ids::{AttemptId, ClusterUploadSeq, Epoch, KeyId, NodeId, UserId, VersionId};
 use common::time::ClusterTime;
+use prost::Message;
 
+use crate::load::LoadKey;
 use crate::ticket::Principal;
 
 /// A key of one cluster's data plane.
@@ -149,6 +152,8 @@ pub struct Grant {
     /// The login that requested the operation. The grant is revoked when that login ends. Nodes also use the principal
     /// to share their buffer space fairly between users.
     pub principal: Principal,
+    /// The account of a client's load, from its ticket. Nodes of release 0.4.0 refuse a grant that has one.
+    pub load_key: Option<LoadKey>,
 }
 
 /// A grant was refused.
@@ -191,15 +196,21 @@ impl Error {
 }
 
 const FORMAT_VERSION: u8 = 3;
+const FORMAT_VERSION_WITH_LOAD_KEY: u8 = 4;
 const CONTEXT: &[u8] = b"dbfs-grant-3:";
 const BODY_BYTES: usize = 1 + 1 + 8 + 8 + 8 + 16 + 8 + 8 + 4 + 8 + 8 + 8 + 8 + 8 + 8;
 const MAC_BYTES: usize = 32;
 
-/// The length of an encoded grant in bytes.
+/// The length of an encoded grant without a load key, in bytes.
 pub const GRANT_BYTES: usize = BODY_BYTES + MAC_BYTES;
 
 impl Grant {
-    /// Encodes the grant: fixed-width big-endian fields, then the MAC.
+    /// The account of the grant's load. Without a load key, only the user is known.
+    pub fn charged_key(&self) -> LoadKey {
+        self.load_key.unwrap_or_else(|| LoadKey::of_user(self.principal.user))
+    }
+
+    /// Encodes the grant: fixed-width big-endian fields, the load key, then the MAC.
     pub fn seal(&self, key: &DataPlaneKey) -> Vec<u8> {
         let (operation, peer) = match self.operation {
             Operation::WritePrimary { delegate } => (1, delegate.map_or(0, NodeId::get)),
@@ -207,8 +218,8 @@ impl Grant {
             Operation::Read => (3, 0),
             Operation::Copy { peer } => (4, peer.get()),
         };
-        let mut out = Vec::with_capacity(GRANT_BYTES);
-        out.put_u8(FORMAT_VERSION);
+        let mut out = Vec::with_capacity(GRANT_BYTES + self.load_key.map_or(0, |key| key.encoded_len()));
+        out.put_u8(if self.load_key.is_some() { FORMAT_VERSION_WITH_LOAD_KEY } else { FORMAT_VERSION });
         out.put_u8(operation);
         out.put_u64(key.id.get());
         out.put_u64(self.node.get());
@@ -223,6 +234,9 @@ impl Grant {
         out.put_u64(self.principal.user.get());
         out.put_u64(self.principal.generation);
         out.put_u64(self.principal.login);
+        if let Some(load_key) = &self.load_key {
+            load_key.encode(&mut out).expect("a vector grows as needed");
+        }
         let mac = key.mac(CONTEXT, &out);
         out.put_slice(&mac);
         out
@@ -244,14 +258,16 @@ impl Grant {
     /// # Errors
     /// The grant is forged, expired, or authenticated with an unknown key.
     pub fn open_anywhere(sealed: &[u8], keys: &DataPlaneKeys, now: ClusterTime) -> Result<Grant, Error> {
-        let (mut body, mac) = sealed.split_at_checked(BODY_BYTES).ok_or(Error::Invalid)?;
-        let whole = body;
+        let (whole, mac) = sealed.split_last_chunk::<MAC_BYTES>().ok_or(Error::Invalid)?;
+        let (mut body, load_key) = whole.split_at_checked(BODY_BYTES).ok_or(Error::Invalid)?;
         let version = body.get_u8();
         let operation = body.get_u8();
         let key_id = KeyId::new(body.get_u64());
-        if version != FORMAT_VERSION || mac.len() != MAC_BYTES {
-            return Err(Error::Invalid);
-        }
+        let load_key = match version {
+            FORMAT_VERSION if load_key.is_empty() => None,
+            FORMAT_VERSION_WITH_LOAD_KEY => Some(load_key),
+            _ => return Err(Error::Invalid),
+        };
         let key = keys.find(key_id).ok_or(Error::UnknownKey)?;
         if !key.verify(CONTEXT, whole, mac) {
             return Err(Error::Invalid);
@@ -282,6 +298,7 @@ impl Grant {
                 generation: body.get_u64(),
                 login: body.get_u64(),
             },
+            load_key: load_key.map(LoadKey::decode).transpose().map_err(|_| Error::Invalid)?,
         };
         if now >= grant.expires { Err(Error::Expired) } else { Ok(grant) }
     }
@@ -307,7 +324,28 @@ pub(crate) mod tests {
             epoch: Epoch::new(3),
             expires: ClusterTime::from_millis(100),
             principal: Principal { user: UserId::new(21), generation: 22, login: 23 },
+            load_key: None,
         }
+    }
+
+    pub(crate) fn grant_with_load_key() -> Grant {
+        let load_key = LoadKey { user_id: 21, mount_id: 24, ..LoadKey::default() }.with_bucket("lab");
+        Grant { load_key: Some(load_key), ..grant(Operation::Read) }
+    }
+
+    #[test]
+    fn load_key_round_trips_and_cannot_be_changed_or_removed() {
+        let keys = keys();
+        let open = |bytes: &[u8]| Grant::open(bytes, &keys, NodeId::new(2), ClusterTime::default());
+        let sealed = grant_with_load_key().seal(keys.current().unwrap());
+        assert_eq!(open(&sealed), Ok(grant_with_load_key()));
+        for at in 0..sealed.len() {
+            let mut forged = sealed.clone();
+            forged[at] ^= 1;
+            assert!(open(&forged).is_err(), "byte {at}");
+        }
+        let stripped = [&[FORMAT_VERSION][..], &sealed[1..BODY_BYTES], &sealed[sealed.len() - MAC_BYTES..]].concat();
+        assert_eq!(open(&stripped), Err(Error::Invalid));
     }
 
     #[test]

@@ -14,6 +14,8 @@ pub const TIMELINE_PROOF: FeatureLevel = VERIFIED_COPIES;
 pub const PULLS: FeatureLevel = VERIFIED_COPIES;
 /// The record of each member has the site in its configuration.
 pub const SITES: FeatureLevel = VERIFIED_COPIES;
+/// Every build that supports this level accepts grants with a load key.
+pub const LOAD_KEYS: FeatureLevel = VERIFIED_COPIES;
 
 /// The highest feature level that this build knows.
 pub const LATEST: FeatureLevel = VERIFIED_COPIES;

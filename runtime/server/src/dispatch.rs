@@ -26,12 +26,14 @@ use prost::Message;
 pub use proto::control::Answer;
 use proto::control::Rpc;
 use proto::error::{ErrorCode, RpcError};
+use proto::load::{Amounts, LoadKey};
 use proto::trace::{REQUEST_ID_HEADER, TRACE_PARENT_HEADER, TraceParent};
 use proto::{IDEMPOTENCY_KEY_HEADER, trace_span};
 use tonic::{Request, Response, Status};
 use tracing::Instrument;
 
 use crate::admission::Admission;
+use crate::load::meter::LoadMeter;
 use crate::metrics::RequestMetrics;
 
 /// Requests that end within this time never check the quorum.
@@ -62,6 +64,8 @@ pub struct Dispatcher {
     pub clock: Clock,
     pub random: Random,
     pub metrics: RequestMetrics,
+    /// The load of clients at this process.
+    pub load: LoadMeter,
     /// How long a caller waits for an admitted request; `None` if each handler limits its own time.
     pub request_time_max: Option<Duration>,
     /// Whether the Raft group that serves the requests has a quorum.
@@ -95,6 +99,25 @@ struct AnyReply {
 
 type AnyHandler = BoxFuture<'static, Result<AnyReply, RpcError>>;
 
+/// Passes the amounts of a request to `count` when it is dropped, so that a failed or abandoned request counts too.
+struct Tally<C: FnMut(Amounts)> {
+    amounts: Amounts,
+    count: C,
+}
+
+impl<C: FnMut(Amounts)> Tally<C> {
+    fn finish(mut self, reply_bytes: usize) {
+        self.amounts.read_bytes = reply_bytes as u64;
+        drop(self);
+    }
+}
+
+impl<C: FnMut(Amounts)> Drop for Tally<C> {
+    fn drop(&mut self) {
+        (self.count)(self.amounts);
+    }
+}
+
 impl Dispatcher {
     /// Answers one request named `call` with `handler`, after `lane` has admitted it. Returns the handler's error,
     /// `Busy`, or an error saying that the request took too long.
@@ -110,13 +133,58 @@ impl Dispatcher {
         R: Message + 'static,
         F: Future<Output = Result<R, RpcError>> + Send + 'static,
     {
+        self.serve_counted(lane, call, request, |_| {}, handler)
+    }
+
+    /// Like [`Dispatcher::serve`], and counts the request as load of `key`. The request of another server does not
+    /// count: if it acts for a client, it has counted the client's own request.
+    pub fn serve_for<'a, Q, R, F>(
+        &'a self,
+        lane: &'a Admission,
+        call: &'static str,
+        request: Request<Q>,
+        key: LoadKey,
+        handler: impl FnOnce(Q) -> F,
+    ) -> Answer<'a, R>
+    where
+        Q: Rpc,
+        R: Message + 'static,
+        F: Future<Output = Result<R, RpcError>> + Send + 'static,
+    {
+        let is_client = !Peer::of(&request).is_some_and(Peer::is_internal);
+        let count = move |amounts| {
+            if is_client {
+                self.load.count(key, amounts);
+            }
+        };
+        self.serve_counted(lane, call, request, count, handler)
+    }
+
+    /// Like [`Dispatcher::serve`]. Calls `count` once with the sizes of both messages, however the request ends.
+    pub fn serve_counted<'a, Q, R, F>(
+        &'a self,
+        lane: &'a Admission,
+        call: &'static str,
+        request: Request<Q>,
+        count: impl FnMut(Amounts) + Send + 'a,
+        handler: impl FnOnce(Q) -> F,
+    ) -> Answer<'a, R>
+    where
+        Q: Rpc,
+        R: Message + 'static,
+        F: Future<Output = Result<R, RpcError>> + Send + 'static,
+    {
         let repeatable = is_repeatable(&request);
         let (metadata, extensions, message) = request.into_parts();
         let head = Request::from_parts(metadata, extensions, ());
         let received = RequestInfo { call, bytes: message.encoded_len(), repeatable, head };
         let handler =
             handler(message).map_ok(|reply| AnyReply { bytes: reply.encoded_len(), message: Box::new(reply) });
-        let typed = |reply: AnyReply| *reply.message.downcast().expect("the handler has returned this type");
+        let tally = Tally { amounts: Amounts { written_bytes: received.bytes as u64, ..Amounts::REQUEST }, count };
+        let typed = move |reply: AnyReply| -> R {
+            tally.finish(reply.bytes);
+            *reply.message.downcast().expect("the handler has returned this type")
+        };
         Box::pin(self.answer(lane, received, Box::pin(handler)).map_ok(move |reply| reply.map(typed)))
     }
 
@@ -308,10 +376,12 @@ mod tests {
 
     /// A dispatcher without a request timeout.
     fn dispatcher(clock: &Clock) -> Dispatcher {
+        let metrics = RequestMetrics::create(&[]).unwrap();
         Dispatcher {
             clock: clock.clone(),
             random: Random::seeded(1),
-            metrics: RequestMetrics::create(&[]).unwrap(),
+            load: LoadMeter::new(clock.clone(), metrics.clone()),
+            metrics,
             request_time_max: None,
             has_quorum: QuorumCheck::new(|| true),
         }
@@ -373,6 +443,25 @@ mod tests {
             let own = id_of(header).await;
             assert!(own.len() == 32 && own != SENT, "{own}");
         }
+    }
+
+    #[tokio::test]
+    async fn answered_refused_and_abandoned_requests_each_count_once() {
+        let clock = Clock::real();
+        let dispatcher = dispatcher(&clock);
+        let lane = Admission::new(9, 9, Duration::ZERO, clock);
+        let request = || Request::new(StatRequest { path: "/a/b".to_owned(), ..StatRequest::default() });
+        let serve = |outcome: Result<Entry, RpcError>| {
+            dispatcher.serve_for(&lane, "Stat", request(), LoadKey::default(), |_| std::future::ready(outcome))
+        };
+        let entry = Entry { path: "/a/b/c".to_owned(), ..Entry::default() };
+        serve(Ok(entry.clone())).await.unwrap();
+        serve(Err(RpcError::not_leader(None))).await.unwrap_err();
+        drop(serve(Ok(entry.clone())));
+        let metrics = &dispatcher.metrics;
+        assert_eq!(metrics.client_requests.get(), 3);
+        assert_eq!(metrics.client_written_bytes.get(), 3 * request().get_ref().encoded_len() as u64);
+        assert_eq!(metrics.client_read_bytes.get(), entry.encoded_len() as u64);
     }
 
     #[test]

@@ -17,7 +17,8 @@ use common::time::WallTime;
 use parking_lot::Mutex;
 pub use prometheus::Error as PrometheusError;
 pub use prometheus::core::Collector;
-use prometheus::{Histogram, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Registry};
+use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
+use proto::load::Amounts;
 
 pub(crate) use process_usage::register_process_usage;
 pub use queue::{QueueMetrics, Usage, register_queue};
@@ -65,6 +66,12 @@ crate::metrics! {
         received_bytes: IntCounterVec = "dbfs_request_bytes_total" ["call"],
         /// Bytes of replies.
         sent_bytes: IntCounterVec = "dbfs_reply_bytes_total" ["call"],
+        /// Requests of clients on all ports, as `dbfs top` counts them.
+        client_requests: IntCounter = "dbfs_client_requests_total",
+        /// Bytes sent to clients: chunk data and replies. Traffic between servers does not count.
+        client_read_bytes: IntCounter = "dbfs_client_read_bytes_total",
+        /// Bytes received from clients: chunk data and requests. Traffic between servers does not count.
+        client_written_bytes: IntCounter = "dbfs_client_written_bytes_total",
     }
 }
 
@@ -92,6 +99,12 @@ impl RequestMetrics {
         self.answered.with_label_values(&[call, &word]).inc();
         self.sent_bytes.with_label_values(&[call]).inc_by(outcome.unwrap_or(0) as u64);
         self.seconds.with_label_values(&[call]).observe(took.as_secs_f64());
+    }
+
+    pub(crate) fn record_load(&self, amounts: Amounts) {
+        self.client_requests.inc_by(amounts.requests);
+        self.client_read_bytes.inc_by(amounts.read_bytes);
+        self.client_written_bytes.inc_by(amounts.written_bytes);
     }
 }
 

@@ -309,9 +309,12 @@ mod tests {
     #[tokio::test]
     async fn names_of_users_and_stores_need_the_token_or_the_own_unix_user() {
         let registry = Registry::new();
-        for (name, label, value) in
-            [("dbfs_private", "user", "ada"), ("dbfs_store", "store", "ada"), ("dbfs_public", "kind", "user")]
-        {
+        for (name, label, value) in [
+            ("dbfs_private", "user", "ada"),
+            ("dbfs_bucket", "bucket", "ada"),
+            ("dbfs_store", "store", "ada"),
+            ("dbfs_public", "kind", "user"),
+        ] {
             let gauge = prometheus::IntGaugeVec::new(prometheus::Opts::new(name, "A test."), &[label]).unwrap();
             gauge.with_label_values(&[value]).set(1);
             registry.register(Box::new(gauge)).unwrap();

@@ -1,6 +1,7 @@
-//! Removes the names of users and key-value stores from metrics (P9).
+//! Removes the names of users, buckets and key-value stores from metrics (P9).
 //!
-//! The series of users are dropped. Those of stores are merged instead, because alerts about lost shards need them.
+//! The series of users are dropped, and so are those of buckets, which often have a user's name. Those of stores are
+//! merged instead, because alerts about lost shards need them.
 
 use prometheus::proto::{Counter, Gauge, Metric, MetricFamily};
 
@@ -8,7 +9,7 @@ use prometheus::proto::{Counter, Gauge, Metric, MetricFamily};
 const HIDDEN: &str = "(hidden)";
 
 pub(crate) fn drop_users(families: &mut Vec<MetricFamily>) {
-    families.retain(|family| !has_label(family, "user"));
+    families.retain(|family| !has_label(family, "user") && !has_label(family, "bucket"));
 }
 
 pub(crate) fn hide_stores(families: &mut [MetricFamily]) {

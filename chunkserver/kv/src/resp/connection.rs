@@ -3,6 +3,7 @@
 //!
 //! Invariant (P10): requests and unsent replies are charged to the connection, and a stalled peer is disconnected.
 
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
@@ -153,26 +154,35 @@ impl Outbox {
     /// Runs the commands of `pipeline`, and sends their replies. After a failure, the others are dropped.
     async fn flush(&self, pipeline: &mut Pipeline, session: &Session) -> Option<()> {
         let mut pipeline = std::mem::take(pipeline);
+        let mut amounts = pipeline.amounts();
         while let Some(reply) = pipeline.next_reply(&session.node).await {
-            self.send(reply, session).await?;
+            amounts.read_bytes += self.send(reply, session).await?;
+        }
+        // A pipelined command takes only microseconds, so the whole pipeline is counted at once.
+        if amounts.requests > 0 {
+            let key = pipeline.caller.as_ref().map(|caller| caller.access.load_key).unwrap_or_default();
+            // The ticket has the address of this node, which has obtained it.
+            let address = session.slot.address().parse::<SocketAddr>().ok().map(|address| address.ip());
+            session.node.dispatcher.load.count(key.with_address(address), amounts);
         }
         // Commands that need no I/O would otherwise keep the thread for a whole stream of pipelines.
         tokio::task::consume_budget().await;
         Some(())
     }
 
-    /// Returns `None` if the memory for replies is used up.
-    async fn send(&self, reply: Reply, session: &Session) -> Option<()> {
+    /// Returns the size of the reply, or `None` if the memory for replies is used up.
+    async fn send(&self, reply: Reply, session: &Session) -> Option<u64> {
         let mut bytes = Vec::new();
         reply.encode(session.is_resp3, &mut bytes);
         drop(reply);
+        let length = bytes.len() as u64;
         let size = (bytes.capacity() + REPLY_OVERHEAD_BYTES).min(UNSENT_BYTES_MAX);
         let Some(memory) = session.slot.hold(size as u64) else {
             session.slot.count_refused(Refused::Memory);
             return None;
         };
         let room = Arc::clone(&self.room).acquire_many_owned(size as u32).await.ok()?;
-        self.queue.send(QueuedReply { bytes, _memory: memory, _room: room }).await.ok()
+        self.queue.send(QueuedReply { bytes, _memory: memory, _room: room }).await.ok().map(|()| length)
     }
 }
 

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use common::time::Instant;
 use futures::future::join_all;
 use proto::kv::OPERATIONS_MAX;
+use proto::load::Amounts;
 use server::slots::HeldBytes;
 
 use super::job::{Job, Part};
@@ -39,6 +40,11 @@ impl Pipeline {
     pub(super) fn push(&mut self, pending: Pending, bytes: usize, job: Job) {
         self.bytes += bytes;
         self.commands.push_back((pending, job));
+    }
+
+    /// The number of commands, and the size of their arguments.
+    pub(super) fn amounts(&self) -> Amounts {
+        Amounts { requests: self.commands.len() as u64, read_bytes: 0, written_bytes: self.bytes as u64 }
     }
 
     pub(super) fn is_full(&self) -> bool {

@@ -69,11 +69,12 @@ impl Cluster {
         if let (Some(peer), Ok(ticket)) = (Peer::of(&request), &ticket) {
             peer.authenticated(ticket.principal().user);
         }
-        let handler = |cluster, request| {
-            let answer = ticket.map(|ticket| Box::pin(handler(cluster, request, ticket)));
+        let load_key = ticket.as_ref().map(Body::charged_key).unwrap_or_default();
+        let handler = |request| {
+            let answer = ticket.map(|ticket| Box::pin(handler(Arc::clone(self), request, ticket)));
             async move { answer?.await }
         };
-        self.serve(lane, call, request, handler)
+        self.dispatcher.serve_for(lane, call, request, load_key, handler)
     }
 
     /// Answers a node's request with `handler`. `node` extracts the node id that the request claims.

@@ -30,9 +30,11 @@ pub(super) async fn get_manifest(
         }
         _ => 0,
     };
+    let load_key = cluster.load_key_for_grants(&ticket);
     let (version, reader) = cluster.read_ticket(ticket, request.version)?;
     let mut locator = Locator::new(&cluster, reader).await?;
     locator.place_revision = place_revision;
+    locator.load_key = load_key;
     let limit = match request.limit {
         None => PAGE_CHUNKS,
         Some(0) => {

@@ -317,6 +317,7 @@ fn planned_copy(
         epoch: leadership.epoch,
         expires: cluster.group.now() + lifetime,
         principal: Principal::NOBODY,
+        load_key: None,
     };
     let sources = sources
         .into_iter()

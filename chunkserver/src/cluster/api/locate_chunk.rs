@@ -27,6 +27,7 @@ pub(crate) async fn locate_chunk(
     request: wire::LocateChunkRequest,
     ticket: Body,
 ) -> Result<wire::ChunkLocation, RpcError> {
+    let load_key = cluster.load_key_for_grants(&ticket);
     let (_, uploader) = cluster.upload_ticket(ticket, request.upload_id)?;
     let invalid = |message: String| RpcError::new(Kind::Invalid, ErrorCode::Invalid, message);
     let receipt = request.receipt.as_ref().ok_or_else(|| invalid("the request has no chunk receipt".to_owned()))?;
@@ -46,7 +47,8 @@ pub(crate) async fn locate_chunk(
         let rows = cluster.read_local(key::all).await?;
         verified_copies.extend(authenticated_by(&key::to_data_plane_keys(&rows))?);
     }
-    let locator = Locator::new(&cluster, uploader).await?;
+    let mut locator = Locator::new(&cluster, uploader).await?;
+    locator.load_key = load_key;
     let disks = locator.topology.disks.values();
     let copies = disks.filter(|disk| verified_copies.contains(&(disk.node, disk.id)));
     let copies = copies.map(|disk| (disk.disk, Replica::Stored));

@@ -13,6 +13,7 @@ use proto::bulk::receipt::Statement;
 use proto::erasure::Layout;
 use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as wire;
+use proto::load::LoadKey;
 use proto::names::v1 as names;
 use proto::overlay::v1::CacheRead;
 use proto::ticket::Principal;
@@ -33,6 +34,8 @@ pub(crate) struct Locator<'a> {
     reader: Principal,
     /// As in [`CacheRead`].
     pub(super) place_revision: u64,
+    /// As in [`Grant`].
+    pub(super) load_key: Option<LoadKey>,
 }
 
 impl<'a> Locator<'a> {
@@ -41,7 +44,7 @@ impl<'a> Locator<'a> {
         let key = keys.current().cloned().ok_or_else(|| {
             RpcError::new(Kind::Retry, ErrorCode::Starting, "this node has not heard from its leader yet")
         })?;
-        Ok(Self { cluster, topology: cluster.topology.view().await?, key, reader, place_revision: 0 })
+        Ok(Self { cluster, topology: cluster.topology.view().await?, key, reader, place_revision: 0, load_key: None })
     }
 
     /// Returns the locations from which `stored` can be read, most reliable copy first. `copies` lists each disk that
@@ -156,6 +159,7 @@ impl<'a> Locator<'a> {
             epoch,
             expires: now + cluster.config.timings.grant_lifetime.get(),
             principal: self.reader,
+            load_key: self.load_key,
         };
         grant.seal(&self.key)
     }

@@ -16,6 +16,7 @@ use proto::bulk::grant::{DataPlaneKey, Grant, Operation};
 use proto::cluster_log::v1::{ReserveNumbers, TouchUploads, command::Command, reply::Reply};
 use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as wire;
+use proto::load::LoadKey;
 use proto::ticket::{Body, Principal};
 use raft_server::group_error::group_error;
 use raft_server::open_uploads::NUMBERS_RESERVED;
@@ -48,6 +49,7 @@ pub(crate) async fn plan_chunks(
     request: wire::PlanChunksRequest,
     ticket: Body,
 ) -> Result<wire::PlanChunksReply, RpcError> {
+    let load_key = cluster.load_key_for_grants(&ticket);
     let (ticket, principal) = cluster.upload_ticket(ticket, request.upload_id)?;
     let leadership = cluster.require_leadership()?;
     check(&request)?;
@@ -76,6 +78,7 @@ pub(crate) async fn plan_chunks(
             copies: ticket.copies,
             copies_min: cluster.planned_copies_min(&leadership, &topology).min(ticket.copies as usize),
             principal,
+            load_key,
             open,
             key: keys.current().ok_or_else(starting)?,
         };
@@ -201,6 +204,7 @@ struct Planner<'a> {
     /// The nodes that each plan needs.
     copies_min: usize,
     principal: Principal,
+    load_key: Option<LoadKey>,
     open: OpenUpload,
     key: &'a DataPlaneKey,
 }
@@ -339,11 +343,13 @@ impl Planner<'_> {
             epoch: self.leadership.epoch,
             expires: self.cluster.group.now() + lifetime,
             principal: self.principal,
+            load_key: self.load_key,
         };
         let to_primary = Operation::WritePrimary { delegate: place.delegate };
         let delegate_grant = place.delegate.map(|node| {
             let to_delegate = Operation::WriteDelegate { primary: place.primary };
-            grant(to_delegate, node).seal(self.key)
+            // Only the primary counts the load.
+            Grant { load_key: None, ..grant(to_delegate, node) }.seal(self.key)
         });
         wire::ChunkPlan {
             index,

@@ -6,8 +6,10 @@ use common::ids::{UploadId, VersionId};
 use common::units::CHUNK_BYTES_MAX;
 use proto::COPIES_MAX;
 use proto::error::{ErrorCode, RpcError};
+use proto::load::LoadKey;
 use proto::ticket::v1::Upload;
 use proto::ticket::{self, Body, Principal, Purpose};
+use raft_server::cluster_levels;
 
 use crate::cluster::Cluster;
 
@@ -57,6 +59,11 @@ impl Cluster {
             }
             _ => Err(other_purpose()),
         }
+    }
+
+    /// The load key for the grants that `ticket` obtains; `None` while a node may run release 0.4.0.
+    pub(super) fn load_key_for_grants(&self, ticket: &Body) -> Option<LoadKey> {
+        ticket.load_key.filter(|_| self.group.level() >= cluster_levels::LOAD_KEYS)
     }
 
     /// Verifies that the names group issued the ticket, that it has not expired, and that the login it was issued to

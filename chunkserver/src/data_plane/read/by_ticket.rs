@@ -39,6 +39,7 @@ pub(super) fn to_grant(plane: &DataPlane, ticket: &[u8], attempt: AttemptId) -> 
         epoch: context.epoch(),
         expires: context.now() + GRANT_LIFETIME,
         principal: body.principal(),
+        load_key: body.load_key,
     })
 }
 

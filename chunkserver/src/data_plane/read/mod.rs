@@ -25,6 +25,7 @@ use common::units::BLOCK_BYTES;
 use proto::bulk::frame::RequestNumber;
 use proto::bulk::grant::{Grant, Operation};
 use proto::bulk::message::{Failure, GetEnd, GetRequest};
+use proto::load::LoadKey;
 use proto::overlay::v1::CacheRead;
 use proto::ticket::Principal;
 use proto::trace::TraceParent;
@@ -54,13 +55,20 @@ enum Permission {
     /// For tiers, fragments and checksums.
     Grant(Grant),
     /// For the chunks of other clusters.
-    Ticket(Bytes, Principal),
+    Ticket { ticket: Bytes, principal: Principal, load_key: LoadKey },
 }
 
 impl Permission {
     const fn principal(&self) -> Principal {
         match self {
-            Self::Grant(Grant { principal, .. }) | Self::Ticket(_, principal) => *principal,
+            Self::Grant(Grant { principal, .. }) | Self::Ticket { principal, .. } => *principal,
+        }
+    }
+
+    fn load_key(&self) -> LoadKey {
+        match self {
+            Self::Grant(grant) => grant.charged_key(),
+            Self::Ticket { load_key, .. } => *load_key,
         }
     }
 }
@@ -92,7 +100,11 @@ pub(crate) fn admit(plane: &DataPlane, peer: Peer, get: &GetRequest) -> Result<A
         }
         Some((read, Some((clusters, _)))) if read.tier_grant.is_empty() => {
             let body = plane.verify_ticket(&read.ticket)?;
-            let permission = Permission::Ticket(read.ticket.clone(), body.principal());
+            let permission = Permission::Ticket {
+                ticket: read.ticket.clone(),
+                principal: body.principal(),
+                load_key: body.charged_key(),
+            };
             Source::Cache(clusters.open(read, body, get.attempt)?, permission)
         }
         Some((read, Some((_, tiers)))) => {
@@ -138,6 +150,13 @@ impl AdmittedGet {
         match &self.source {
             Source::Store(get) => get.grant.principal,
             Source::Cache(_, permission) => permission.principal(),
+        }
+    }
+
+    pub(crate) fn load_key(&self) -> LoadKey {
+        match &self.source {
+            Source::Store(get) => get.grant.charged_key(),
+            Source::Cache(_, permission) => permission.load_key(),
         }
     }
 
@@ -209,12 +228,13 @@ async fn send_cached(
         drop(waiting);
         match &permission {
             Permission::Grant(grant) => plane.check_grant(grant)?,
-            Permission::Ticket(ticket, _) => plane.verify_ticket(ticket).map(drop)?,
+            Permission::Ticket { ticket, .. } => plane.verify_ticket(ticket).map(drop)?,
         }
         at += part.bytes.len() as u64;
         let (begun, left) =
             (plane.clock().now(), plane.settings().transfer_timeout(at - start).saturating_sub(sending));
-        if !send_part(plane, request, answers, BlocksOfGet { part, principal, memory }, left).await? {
+        let blocks = BlocksOfGet { part, principal, load_key: permission.load_key(), memory };
+        if !send_part(plane, request, answers, blocks, left).await? {
             return Ok(None);
         }
         if at >= range.end {
@@ -283,7 +303,8 @@ impl StoredGet {
             }
             let allowed = plane.settings().transfer_timeout(sent);
             let left = allowed.saturating_sub(plane.clock().now().since(begun));
-            if !send_part(plane, request, answers, BlocksOfGet { part, principal, memory }, left).await? {
+            let blocks = BlocksOfGet { part, principal, load_key: self.grant.charged_key(), memory };
+            if !send_part(plane, request, answers, blocks, left).await? {
                 return Ok(None);
             }
         }

@@ -20,6 +20,7 @@ use proto::bulk::grant;
 use proto::bulk::message::{Failure, GetRequest, Goodbye, PutBegin, PutEnd};
 use proto::bulk::transport::{self, Frame, FrameReader};
 use proto::error::ErrorCode;
+use proto::load::Amounts;
 use proto::ticket::Principal;
 use server::slots::ConnectionSlot;
 use tokio::io::AsyncRead;
@@ -28,6 +29,7 @@ use tokio::task::AbortHandle;
 use tracing::Instrument;
 
 use super::awaited_peers::PeerWait;
+use super::client_load::ClientLoad;
 use super::failure;
 use super::peer::{NodeClaim, Peer};
 use super::plane::DataPlane;
@@ -47,6 +49,7 @@ pub(super) struct ServedConnection<'a, R> {
     activity: Activity,
     reader: FrameReader<R>,
     responses: ResponseWriter,
+    load: ClientLoad,
     /// Puts that are still receiving blocks.
     puts: HashMap<RequestNumber, PutReceiver>,
     /// Gets in progress, to be aborted when the peer cancels them or disconnects.
@@ -93,6 +96,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         activity: Activity,
         reader: FrameReader<R>,
         responses: ResponseWriter,
+        load: ClientLoad,
     ) -> Self {
         let requests_max = plane.settings().requests_per_connection_max as usize;
         let slots = Arc::new(Semaphore::new(requests_max));
@@ -109,6 +113,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
             activity,
             reader,
             responses,
+            load,
             puts: HashMap::new(),
             gets: HashMap::new(),
             slots,
@@ -265,6 +270,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         self.recheck_node_claim();
         let permitted =
             self.acquire_request_slot().and_then(|slot| Ok((slot, write::check(&self.plane, self.peer, begin)?)));
+        self.load.count(permitted.as_ref().map(|(_, permit)| permit.load_key()).unwrap_or_default(), Amounts::REQUEST);
         let put = match permitted {
             Ok((slot, permit)) => {
                 self.bind_to_principal(permit.principal())?;
@@ -318,6 +324,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         }
         self.writer.1 = awaiting.end(frame.data_length, self.plane.clock().now());
         self.plane.counters().received_bytes.inc_by(frame.data_length as u64);
+        self.load.count(put.load_key(), Amounts { written_bytes: frame.data_length as u64, ..Amounts::default() });
         // A copy from another cluster does not count as client load. If it did, it would throttle the copies that go
         // from this cluster to that one.
         if self.writer.0 != Principal::NOBODY.user {
@@ -346,6 +353,7 @@ impl<'a, R: AsyncRead + Unpin> ServedConnection<'a, R> {
         self.recheck_node_claim();
         let admitted =
             self.acquire_request_slot().and_then(|slot| Ok((slot, read::admit(&self.plane, self.peer, &get)?)));
+        self.load.count(admitted.as_ref().map(|(_, get)| get.load_key()).unwrap_or_default(), Amounts::REQUEST);
         match admitted {
             Ok((slot, get)) => {
                 self.bind_to_principal(get.principal())?;

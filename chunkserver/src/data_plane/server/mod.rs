@@ -16,6 +16,7 @@ pub mod counters;
 
 mod admission;
 mod awaited_peers;
+mod client_load;
 mod connection;
 pub(crate) mod failure;
 mod peer;

@@ -22,6 +22,7 @@ use proto::ticket::{self, Body, Principal};
 use proto::trace::TraceParent;
 use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
+use server::load::meter::LoadMeter;
 use server::slots::ConnectionCounts;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -73,6 +74,7 @@ pub struct Parts {
     /// The validated limits and deadlines.
     pub settings: DataPlaneSettings,
     pub counters: DataPlaneCounters,
+    pub load: LoadMeter,
 }
 
 /// A cloneable handle to the data plane of this node.
@@ -162,6 +164,10 @@ impl DataPlane {
 
     pub(crate) fn me(&self) -> NodeId {
         self.context().node_id()
+    }
+
+    pub(super) fn load(&self) -> &LoadMeter {
+        &self.0.parts.load
     }
 
     pub(crate) fn store(&self) -> &Store {

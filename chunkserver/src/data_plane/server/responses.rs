@@ -12,10 +12,12 @@ use proto::bulk::frame::RequestNumber;
 use proto::bulk::message::{Failure, GetEnd, Goodbye};
 use proto::bulk::receipt::Receipt;
 use proto::bulk::transport::FrameWriter;
+use proto::load::{Amounts, LoadKey};
 use server::fair_queue::CapacityGuard;
 use tokio::io::AsyncWrite;
 use tokio::sync::mpsc;
 
+use super::client_load::ClientLoad;
 use super::plane::DataPlane;
 use super::request_progress::RequestProgress;
 
@@ -38,6 +40,7 @@ pub(crate) enum Response {
 pub(crate) struct BlocksOfGet {
     pub(crate) part: Part,
     pub(crate) principal: UserId,
+    pub(crate) load_key: LoadKey,
     pub(crate) memory: CapacityGuard<UserId>,
 }
 
@@ -71,11 +74,12 @@ pub(super) fn start<W: AsyncWrite + Unpin + Send + 'static>(
     writer: FrameWriter<W>,
     activity: Activity,
     plane: DataPlane,
+    load: ClientLoad,
     gone: Shutdown,
 ) -> ResponseWriter {
     let (responses, waiting) = mpsc::channel(RESPONSES_WAITING_MAX);
     let motion = RequestProgress::default();
-    let mut task = Writer { writer, waiting, activity, motion: motion.clone(), plane, gone: gone.clone() };
+    let mut task = Writer { writer, waiting, activity, motion: motion.clone(), plane, load, gone: gone.clone() };
     task::spawn(async move {
         if let Some(Err(error)) = gone.guard(task.run()).await {
             tracing::debug!(%error, "failed to write to a data connection; closing it");
@@ -91,6 +95,7 @@ struct Writer<W> {
     activity: Activity,
     motion: RequestProgress,
     plane: DataPlane,
+    load: ClientLoad,
     gone: Shutdown,
 }
 
@@ -118,13 +123,14 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
             Response::GetEnd(end) => self.writer.control(request, &end),
             Response::Progress => self.writer.progress(),
             Response::Goodbye(goodbye) => self.writer.control(request, &goodbye),
-            Response::Blocks(BlocksOfGet { part, principal, memory }) => {
+            Response::Blocks(BlocksOfGet { part, principal, load_key, memory }) => {
                 let now = self.plane.clock().now();
                 let readers = self.plane.readers();
                 let _awaiting = readers.begin_wait(principal, now, Duration::ZERO, &self.gone);
                 let writing = self.writer.data(request, part.first_block, &part.checksums, &part.bytes);
                 with_progress_timeout(&self.activity, &self.plane, writing).await?;
                 self.plane.counters().sent_bytes.inc_by(part.bytes.len() as u64);
+                self.load.count(load_key, Amounts { read_bytes: part.bytes.len() as u64, ..Amounts::default() });
                 drop((part, memory));
             }
         }

@@ -19,6 +19,7 @@ use server::slots::{ConnectionSlot, ConnectionSlots};
 use tokio::io::{AsyncWrite, ReadHalf, WriteHalf};
 use tokio_util::task::TaskTracker;
 
+use super::client_load::ClientLoad;
 use super::connection::ServedConnection;
 use super::peer::{NodeClaim, Peer};
 use super::plane::DataPlane;
@@ -52,6 +53,7 @@ struct Acceptor {
 struct HandshakenConnection {
     peer: Peer,
     claim: Option<NodeClaim>,
+    load: ClientLoad,
     activity: Activity,
     reader: FrameReader<ReadHalf<Box<dyn Duplex>>>,
     writer: FrameWriter<WriteHalf<Box<dyn Duplex>>>,
@@ -61,7 +63,7 @@ impl Acceptor {
     async fn serve_connection(&self, stream: Stream, slot: ConnectionSlot) {
         let limit = self.plane.settings().handshake_timeout.get();
         let handshake = slot.handshake(limit, self.complete_handshake(stream, &slot));
-        let Some(Some(HandshakenConnection { peer, claim, activity, reader, writer })) =
+        let Some(Some(HandshakenConnection { peer, claim, load, activity, reader, writer })) =
             self.shutdown.guard(handshake).await
         else {
             return;
@@ -70,8 +72,8 @@ impl Acceptor {
         connections.inc();
         // Triggered when the connection is evicted. The reader and the writer then stop immediately.
         let gone = slot.end().child();
-        let responses = responses::start(writer, activity.clone(), self.plane.clone(), gone.clone());
-        ServedConnection::new(self.plane.clone(), (peer, claim), &slot, activity, reader, responses)
+        let responses = responses::start(writer, activity.clone(), self.plane.clone(), load.clone(), gone.clone());
+        ServedConnection::new(self.plane.clone(), (peer, claim), &slot, activity, reader, responses, load)
             .run(&gone, &self.shutdown)
             .await;
         // Hold the slot until the last response is written or has failed.
@@ -105,9 +107,10 @@ impl Acceptor {
             }
             (None, _) => Peer::Client,
         };
+        let load = ClientLoad::new(self.plane.load(), shown);
         let claimed = theirs.node.filter(|_| peer == Peer::Client).zip(certificates);
         let claim = claimed.map(|(node, certificates)| NodeClaim { node, certificates });
-        Ok(HandshakenConnection { peer, claim, activity, reader, writer })
+        Ok(HandshakenConnection { peer, claim, load, activity, reader, writer })
     }
 }
 

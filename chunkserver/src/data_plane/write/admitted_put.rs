@@ -10,6 +10,7 @@ use proto::bulk::grant::{Grant, Operation};
 use proto::bulk::message::{Failure, PutBegin};
 use proto::bulk::pipeline::PIPELINED_BYTES_MAX;
 use proto::bulk::ranking::position;
+use proto::load::LoadKey;
 use proto::ticket::Principal;
 use proto::trace::TraceParent;
 use proto::trace_span;
@@ -79,6 +80,10 @@ pub(crate) fn check(plane: &DataPlane, peer: Peer, begin: PutBegin) -> Result<Pe
 impl Permit {
     pub(crate) fn principal(&self) -> Principal {
         self.grant.principal
+    }
+
+    pub(crate) fn load_key(&self) -> LoadKey {
+        self.grant.charged_key()
     }
 
     /// Waits, for a limited time, until memory is available.

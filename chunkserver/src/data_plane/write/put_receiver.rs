@@ -7,6 +7,7 @@ use common::task;
 use common::time::Instant;
 use proto::bulk::frame::RequestNumber;
 use proto::bulk::message::{Failure, PutEnd};
+use proto::load::LoadKey;
 use tokio::sync::mpsc;
 use tracing::Instrument;
 
@@ -18,7 +19,7 @@ use crate::data_plane::server::{DataPlane, ReservedBuffer, ResponseWriter, WeakB
 
 pub(crate) enum PutReceiver {
     /// A task takes the blocks as they arrive.
-    Streamed { window: WeakBufferReservation, inbox: mpsc::Sender<Part> },
+    Streamed { window: WeakBufferReservation, inbox: mpsc::Sender<Part>, load_key: LoadKey },
     /// The whole chunk arrives in one frame. The task starts once the chunk has arrived.
     Small(Box<SmallPutReceiver>),
 }
@@ -45,6 +46,7 @@ impl AdmittedPut {
         // The inbox has room for all of the put's buffers, so that the connection's reader never waits for this task.
         let (inbox, parts) = mpsc::channel(plane.settings().put_buffers_max as usize + 1);
         let window = self.window.downgrade();
+        let load_key = self.grant.charged_key();
         let (plane, responses) = (plane.clone(), responses.clone());
         let span = self.span();
         let receiving = async move {
@@ -58,11 +60,18 @@ impl AdmittedPut {
             report(&plane, &responses, request, outcome).await;
         };
         task::spawn(receiving.instrument(span));
-        PutReceiver::Streamed { window, inbox }
+        PutReceiver::Streamed { window, inbox, load_key }
     }
 }
 
 impl PutReceiver {
+    pub(crate) fn load_key(&self) -> LoadKey {
+        match self {
+            PutReceiver::Streamed { load_key, .. } => *load_key,
+            PutReceiver::Small(gathered) => gathered.admitted.grant.charged_key(),
+        }
+    }
+
     /// Whether the task has ended, so that no further block is expected.
     pub(crate) fn is_over(&self) -> bool {
         matches!(self, PutReceiver::Streamed { inbox, .. } if inbox.is_closed())
@@ -77,7 +86,7 @@ impl PutReceiver {
     /// put has ended.
     pub(crate) async fn buffer(&self, plane: &DataPlane) -> Result<Option<ReservedBuffer>, Failure> {
         match self {
-            PutReceiver::Streamed { window, inbox } => Ok(tokio::select! {
+            PutReceiver::Streamed { window, inbox, .. } => Ok(tokio::select! {
                 biased;
                 () = inbox.closed() => None,
                 buffer = window.take() => buffer,

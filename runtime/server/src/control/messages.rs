@@ -274,7 +274,8 @@ mod tests {
     use super::*;
 
     /// The services that are added with `Routes::with_internal`.
-    const INTERNAL_SERVICES: [&str; 7] = ["Audit", "ClusterMetadata", "Nodes", "Pulls", "Raft", "Registry", "Shards"];
+    const INTERNAL_SERVICES: [&str; 8] =
+        ["Audit", "ClusterMetadata", "Meters", "Nodes", "Pulls", "Raft", "Registry", "Shards"];
 
     /// The client RPCs whose lists, maps and bytes are meant to fit into [`CLIENT_REQUEST_BYTES_MAX`].
     const SMALL_RPCS: &[&str] = &[
