@@ -885,6 +885,62 @@
           unit: percentunit
           queries:
             '{{user}}': max by (user) (dbfs_user_used_bytes{@} / (dbfs_user_quota_bytes{@} > 0))
+    - row: Load of all clients
+      panels:
+        - title: Client requests
+          description: >-
+            Requests of clients at supernodes and nodes, including those for chunks. After an unexpected rise, run
+            `dbfs top --by client --sort requests`.
+          unit: ops
+          queries:
+            requests: sum(rate(dbfs_client_requests_total{@namespace}[5m]))
+        - title: Client bytes
+          description: >-
+            Content and messages between clients and servers, without further replicas and repair. After an unexpected
+            rise, run `dbfs top --by client`.
+          unit: Bps
+          queries:
+            read: sum(rate(dbfs_client_read_bytes_total{@namespace}[5m]))
+            written: sum(rate(dbfs_client_written_bytes_total{@namespace}[5m]))
+        - title: Servers missing from the busiest
+          description: >-
+            Servers whose load the next two rows lack, because they do not answer or run an earlier release. It is
+            normally 0, and `dbfs top` names them.
+          unit: short
+          queries:
+            servers: max(dbfs_load_uncounted_servers{@})
+    - row: Busiest users (needs metrics.token, except on loopback)
+      panels:
+        - title: Requests by user
+          description: >-
+            The 10 users with the most requests, in samples of 5 seconds. A share link counts for its creator. To find
+            the machine or the mount, run `dbfs top --by client --sort requests`.
+          unit: ops
+          queries:
+            '{{user}}': max by (user) (dbfs_user_requests_per_second{@})
+        - title: Bytes by user
+          description: >-
+            The 10 users who read and write most, in samples of 5 seconds. To find the machine or the mount, run
+            `dbfs top --by client`.
+          unit: Bps
+          queries:
+            '{{user}} {{direction}}': max by (user, direction) (dbfs_user_bytes_per_second{@})
+    - row: Busiest buckets (needs metrics.token, except on loopback)
+      panels:
+        - title: Requests by bucket
+          description: >-
+            The 10 buckets and key-value stores with the most requests, in samples of 5 seconds. For the current list,
+            run `dbfs top --by bucket --sort requests`.
+          unit: ops
+          queries:
+            '{{bucket}}': max by (bucket) (dbfs_bucket_requests_per_second{@})
+        - title: Bytes by bucket
+          description: >-
+            The 10 buckets and key-value stores that are read and written most, in samples of 5 seconds. For the current
+            list, run `dbfs top --by bucket`.
+          unit: Bps
+          queries:
+            '{{bucket}} {{direction}}': max by (bucket, direction) (dbfs_bucket_bytes_per_second{@})
     - row: Logins and requests
       panels:
         - title: Logins by outcome

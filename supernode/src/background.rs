@@ -16,7 +16,7 @@ use crate::model::levels;
 use crate::status::background::{caller_links, census, peer_encryption};
 use crate::uploads::background::{persist_sessions, session_expiry};
 use crate::{
-    audit, backups, changes, clusters, delegations, folds, losses, mounts, objects, replication, search, sites,
+    audit, backups, changes, clusters, delegations, folds, load, losses, mounts, objects, replication, search, sites,
     snapshots, space, stores, tiers, trash, webhooks,
 };
 
@@ -37,6 +37,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Loops<Arc<Context>> {
     let succession = every(second * 600, "succession").or_on_notify(&context.conflicts.replacement_claimed);
     loops.start(succession, clusters::succession::fence_if_replaced);
     loops.start(every(second * 10, "census"), |it| run_as_leader(it, census::count));
+    loops.start(every(proto::load::WINDOW, "busiest"), |it| run_as_leader(it, load::background::rank));
 
     loops.start(every(second * 10, "admin_bootstrap"), |it| run_as_leader(it, admin_bootstrap::create));
     loops.start(every(second * 10, "admin_key"), |it| run_as_leader(it, admin_key::ensure));

@@ -46,6 +46,7 @@ mod delegations;
 mod enrollment;
 mod erasure;
 mod folds;
+mod load;
 mod losses;
 mod mounts;
 mod objects;

@@ -1,21 +1,27 @@
 //! Computes the metrics that are evaluated at scrape time. Only the leader exports the metrics of clusters and users.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use common::site;
 use prometheus::Registry;
+use proto::load::v1::GetLoadReply;
+use proto::load::{Amounts, RATE_SCALE};
 use proto::names::v1::DomainKind;
-use server::metrics::{MetricTable, PrometheusError, register_queue};
+use server::metrics::{MetricTable, PrometheusError, ReadGauge, register_queue};
 
 use crate::context::Context;
 use crate::metrics::{
-    BackupMetrics, CensusMetrics, ClusterMetrics, ErasureMetrics, GatewayMetrics, LossMetrics, ReplicationMetrics,
-    SiteMetrics, TierMetrics, WebhookMetrics,
+    BackupMetrics, CensusMetrics, ClusterMetrics, ErasureMetrics, GatewayMetrics, LoadMetrics, LossMetrics,
+    ReplicationMetrics, SiteMetrics, TierMetrics, WebhookMetrics,
 };
 use crate::model::clusters::backlog::TaskKind;
 use crate::model::totals::UsageStats;
 use crate::status::api::installation::group_status;
 use crate::status::{broken_links, domains};
+
+/// Older rates are from before a pause of their loop.
+const LOAD_AGE_MAX: Duration = Duration::from_secs(30);
 
 /// Registers the scrape-time metrics.
 pub(crate) fn register(registry: &Registry, context: &Arc<Context>) -> Result<(), PrometheusError> {
@@ -57,6 +63,8 @@ pub(crate) fn register(registry: &Registry, context: &Arc<Context>) -> Result<()
     ErasureMetrics::read_with(registry, &[], move |metrics| set_erasure_metrics(metrics, &shared))?;
     let shared = Arc::clone(context);
     GatewayMetrics::read_with(registry, &[], move |metrics| set_gateway_metrics(metrics, &shared))?;
+    let shared = Arc::clone(context);
+    LoadMetrics::read_with(registry, &[], move |metrics| set_load_metrics(metrics, &shared))?;
     let shared = Arc::clone(context);
     CensusMetrics::read_with(registry, &[], move |metrics| {
         let census = shared.census.lock();
@@ -220,6 +228,41 @@ fn set_gateway_metrics(metrics: &GatewayMetrics, context: &Context) {
         let count = links.iter().filter(|link| !link.unconfirmed && link.is_data == is_data).count();
         metrics.broken_links.set([port], count as f64);
     }
+}
+
+fn set_load_metrics(metrics: &LoadMetrics, context: &Context) {
+    let now = context.clock.now();
+    *context.load_surveys.scraped.lock() = Some(now);
+    let busiest = context.load_surveys.busiest.lock();
+    let current = busiest.as_ref().filter(|it| context.group.epoch().is_some() && now.since(it.as_of) <= LOAD_AGE_MAX);
+    let Some(busiest) = current else { return };
+    let per_second = |rate: u64| rate as f64 / RATE_SCALE as f64;
+    let set_requests = |gauge: &ReadGauge, reply: &GetLoadReply| {
+        for (name, rates) in named_rates(reply) {
+            gauge.set([name], per_second(rates.requests));
+        }
+    };
+    let set_bytes = |gauge: &ReadGauge, reply: &GetLoadReply| {
+        for (name, rates) in named_rates(reply) {
+            gauge.set([name, "read"], per_second(rates.read_bytes));
+            gauge.set([name, "written"], per_second(rates.written_bytes));
+        }
+    };
+    set_requests(&metrics.user_requests, &busiest.users_by_requests);
+    set_bytes(&metrics.user_bytes, &busiest.users_by_bytes);
+    set_requests(&metrics.bucket_requests, &busiest.buckets_by_requests);
+    set_bytes(&metrics.bucket_bytes, &busiest.buckets_by_bytes);
+    metrics.uncounted_servers.set([], busiest.users_by_bytes.uncounted_servers.len() as f64);
+}
+
+/// The rows of users or of buckets, followed by the rest of the load.
+fn named_rates(reply: &GetLoadReply) -> impl Iterator<Item = (&str, Amounts)> {
+    let rows = reply.rows.iter().map(|row| {
+        let name = if row.user.is_empty() { &row.bucket } else { &row.user };
+        (name.as_str(), row.amounts)
+    });
+    let rest = [("(others)", reply.others), ("(unattributed)", reply.unattributed)];
+    rows.chain(rest).map(|(name, rates)| (name, rates.unwrap_or_default()))
 }
 
 fn set_tier_metrics(metrics: &TierMetrics, context: &Context) {

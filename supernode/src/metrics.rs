@@ -16,6 +16,7 @@ pub fn sections() -> Vec<Section> {
         section::<BackupMetrics>(),
         section::<GatewayMetrics>(),
         section::<CensusMetrics>(),
+        section::<LoadMetrics>(),
         section::<ReplicationMetrics>(),
     ]
 }
@@ -229,6 +230,22 @@ server::metrics! {
         unconfirmed: ReadGauge = "dbfs_recovery_unconfirmed_groups",
         /// Divergences in the metadata of any Raft group that no administrator has confirmed.
         divergences: ReadGauge = "dbfs_metadata_divergences",
+    }
+}
+
+server::metrics! {
+    /// The busiest users and buckets, on the leader of the supernodes
+    pub(crate) struct LoadMetrics {
+        /// Requests per second of the 10 users with the most, of `(others)`, and `(unattributed)`.
+        user_requests: ReadGauge = "dbfs_user_requests_per_second" ["user"],
+        /// The same for bytes per second, by direction: `read` or `written`.
+        user_bytes: ReadGauge = "dbfs_user_bytes_per_second" ["user", "direction"],
+        /// Requests per second for the 10 buckets with the most, for `(others)`, and `(unattributed)`.
+        bucket_requests: ReadGauge = "dbfs_bucket_requests_per_second" ["bucket"],
+        /// The same for bytes per second, by direction: `read` or `written`.
+        bucket_bytes: ReadGauge = "dbfs_bucket_bytes_per_second" ["bucket", "direction"],
+        /// Servers whose load is missing from these metrics, because they do not answer or run an earlier release.
+        uncounted_servers: ReadGauge = "dbfs_load_uncounted_servers",
     }
 }
 

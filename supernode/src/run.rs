@@ -10,6 +10,7 @@ use consensus::{Group, MemberRecord, Settings};
 use futures::future::BoxFuture;
 use proto::control::GroupClient;
 use proto::error::ErrorCode;
+use proto::load::v1::meters_server::MetersServer;
 use proto::server::v1::server_server::ServerServer;
 use raft_server::inspect::InspectService;
 use raft_server::process::{Error, Process, bind, member_record};
@@ -17,6 +18,8 @@ use server::admission::Admission;
 use server::background::Step;
 use server::control::Routes;
 use server::dispatch::{Dispatcher, QuorumCheck};
+use server::load::meter::LoadMeter;
+use server::load::service::MeterService;
 use server::metrics::MetricTable;
 use server::seams::Seams;
 
@@ -35,6 +38,7 @@ use crate::context::memory::gateway_registry::GatewayRegistry;
 use crate::context::memory::group_conflicts::GroupConflicts;
 use crate::context::memory::key_limits::KeyLimits;
 use crate::context::memory::keyring::Keyring;
+use crate::context::memory::load_surveys::LoadSurveys;
 use crate::context::memory::login_limits::LoginLimits;
 use crate::context::memory::open_sessions::OpenSessions;
 use crate::context::memory::passwords::Passwords;
@@ -172,6 +176,8 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
     let processors = u32::try_from(processors).unwrap_or(u32::MAX);
     // Large directories take at most half of the threads for short queries.
     let readers = u32::try_from(consensus::Limits::for_scale(limits.hardware_scale).readers).unwrap_or(u32::MAX);
+    let group_client =
+        || GroupClient::new(seams.network.clone(), group.client_tls(), clock.clone(), seams.random.clone());
     Context {
         keyring: Keyring::new(group.timeline()),
         revoked_keys: Default::default(),
@@ -205,11 +211,13 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         audit: AuditQueue::new(&seams.random),
         backups: BackupState::default(),
         losses: WatchState::default(),
-        peers: GroupClient::new(seams.network.clone(), group.client_tls(), clock.clone(), seams.random.clone()),
+        peers: group_client(),
+        load_surveys: LoadSurveys::new(group_client()),
         dispatcher: Dispatcher {
             clock: clock.clone(),
             random: seams.random.clone(),
             metrics: metrics.requests.clone(),
+            load: LoadMeter::new(clock.clone(), metrics.requests.clone()),
             request_time_max: Some(limits.request_time_max.get()),
             has_quorum: {
                 let group = group.clone();
@@ -264,7 +272,11 @@ fn routes(context: &Arc<Context>) -> Routes {
         dispatcher: context.dispatcher.clone(),
         lane: context.clients.clone(),
     };
-    api::routes(context).with_revoked_keys(context.revoked_keys.clone()).with(ServerServer::new(inspect))
+    let meter = MeterService { dispatcher: context.dispatcher.clone(), lane: context.clusters.clone() };
+    api::routes(context)
+        .with_revoked_keys(context.revoked_keys.clone())
+        .with(ServerServer::new(inspect))
+        .with_internal(MetersServer::new(meter))
 }
 
 #[cfg(test)]

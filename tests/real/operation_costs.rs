@@ -26,8 +26,16 @@ const CLUSTER_COMMIT: &str = "commit of the cluster";
 const SHARD_COMMIT: &str = "commit of a shard";
 
 /// On a slow machine, the servers make these calls as often as the test makes its own.
-const PERIODIC_CALLS: &[&str] =
-    &["Heartbeat", "GatewayHeartbeat", "Hello", "GetTicketRules", "LeaseCopies", "PollCopies", "PollFolds"];
+const PERIODIC_CALLS: &[&str] = &[
+    "Heartbeat",
+    "GatewayHeartbeat",
+    "Hello",
+    "GetTicketRules",
+    "LeaseCopies",
+    "PollCopies",
+    "PollFolds",
+    "ReadMeter",
+];
 
 const CHANGE: &[&str] = &["ChangeFiles", NAMES_COMMIT];
 const UPLOAD: &[&str] = &["OpenUpload", "PlanChunks", "Seal", CLUSTER_COMMIT, "Publish", NAMES_COMMIT];

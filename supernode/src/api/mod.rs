@@ -3,8 +3,9 @@
 //! clauses.
 //!
 //! A row begins with `method(Request) = handler in lane`. A call takes one permit of that admission lane. With `per
-//! FIELD`, it is weighted by the number of items in that field, and with `* WEIGHT` by a constant (`weight.rs`).
-//! The clauses follow in this order:
+//! FIELD`, it is weighted by the number of items in that field, and with `* WEIGHT` by a constant (`weight.rs`). With
+//! `on FIELD`, its load counts for the bucket that the field names, and with `on FIELD | OTHER` the first field that
+//! names one. The items of `per` name their own (`context/call_load.rs`). The clauses follow in this order:
 //!
 //! | clause | meaning |
 //! |---|---|
@@ -36,6 +37,7 @@ use proto::changes::v1::changes_server::{Changes, ChangesServer};
 use proto::control::Rpc;
 use proto::gateway::v1::gateways_server::{Gateways, GatewaysServer};
 use proto::kv::v1::stores_server::{Stores, StoresServer};
+use proto::load::v1::load_server::{Load, LoadServer};
 use proto::loss::v1::losses_server::{Losses, LossesServer};
 use proto::machines::uses_sites;
 use proto::machines::v1::machines_server::{Machines, MachinesServer};
@@ -51,6 +53,7 @@ use server::control::Routes;
 
 use crate::context::Context;
 use crate::context::call::{Call, serve};
+use crate::context::call_load::Subjects;
 use crate::context::retries::{self, Keyed};
 use crate::context::row::{PublicRead, Row};
 use crate::model::buckets::catalog;
@@ -76,6 +79,7 @@ pub(crate) fn routes(context: &Arc<Context>) -> Routes {
         .with(BackupsServer::new(service()))
         .with(LossesServer::new(service()))
         .with(GatewaysServer::new(service()))
+        .with(LoadServer::new(service()))
         .with(WebhooksServer::new(service()))
         .with(MachinesServer::new(service()))
         .with_internal(RegistryServer::new(service()))
@@ -100,7 +104,8 @@ macro_rules! encode_without {
 /// Implements the gRPC `$service` of `proto::$package` from its rows.
 macro_rules! calls {
     ($service:ident in $package:ident {$(
-        $method:ident($request:ident) = $($handler:ident)::+ in $lane:ident $(per $items:ident)? $(* $weight:path)?,
+        $method:ident($request:ident) = $($handler:ident)::+ in $lane:ident
+        $(on $($about:ident)|+)? $(per $items:ident)? $(* $weight:path)?,
         audit $action:literal, public_read $public_read:ident, secrets $secrets:tt
         $(, retry $retry:ident $(unless $dry_run:ident)?)?
         $(, needs $level:ident for $subject:literal $(if |$asked:ident| $condition:expr)?)?
@@ -139,7 +144,10 @@ macro_rules! calls {
                         }
                         handle(call, request).await
                     };)?
-                    let answer = serve(context, lane, &ROW, request, handle).await;
+                    let subjects = Subjects::none()
+                        $($(.or(&request.get_ref().$about))+)?
+                        $(.per(request.get_ref().$items.as_slice()))?;
+                    let answer = serve(context, lane, &ROW, subjects, request, handle).await;
                     $(crate::$($finish)::+(context, &answer).await;)?
                     answer
                 });)+
@@ -171,7 +179,7 @@ calls! { Names in names {
         audit "logout", public_read No, secrets [], retry replayed;
     list_buckets(ListBucketsRequest) = buckets::api::compat::list in clients,
         audit "bucket.list", public_read No, secrets [];
-    set_bucket(SetBucketRequest) = buckets::api::compat::set_copies in clients,
+    set_bucket(SetBucketRequest) = buckets::api::compat::set_copies in clients on name,
         audit "bucket.set", public_read No, secrets [], retry replayed;
     retire_cluster(RetireClusterRequest) = clusters::api::retire_cluster::handle in clients,
         audit "cluster.retire", public_read No, secrets [], retry replayed;
@@ -179,7 +187,7 @@ calls! { Names in names {
         audit "cluster.repair", public_read No, secrets [], retry recorded;
     order_node(OrderNodeRequest) = clusters::api::order_node::handle in clients,
         audit "node.order", public_read No, secrets [], retry recorded unless dry_run;
-    open_upload(OpenUploadRequest) = uploads::api::open_upload::handle in changes,
+    open_upload(OpenUploadRequest) = uploads::api::open_upload::handle in changes on path,
         audit "upload", public_read No, secrets [];
     batch_open_upload(BatchOpenUploadRequest) = uploads::api::batch_open_upload::handle in changes per items,
         audit "upload", public_read No, secrets [];
@@ -189,24 +197,24 @@ calls! { Names in names {
         audit "upload", public_read No, secrets [];
     abort_upload(AbortUploadRequest) = uploads::api::abort_upload::handle in changes * weight::ABORT,
         audit "upload", public_read No, secrets [];
-    resolve(ResolveRequest) = files::api::resolve::handle in lookups,
+    resolve(ResolveRequest) = files::api::resolve::handle in lookups on path,
         audit "download", public_read Anonymous, secrets [];
     report_cache_use(ReportCacheUseRequest) = files::api::report_cache_use::handle in lookups,
         audit "reportcacheuse", public_read Anonymous, secrets [];
-    stat(StatRequest) = files::api::stat::handle in lookups,
+    stat(StatRequest) = files::api::stat::handle in lookups on path,
         audit "stat", public_read Anonymous, secrets [];
-    list(ListRequest) = files::api::list::handle in clients,
+    list(ListRequest) = files::api::list::handle in clients on path,
         audit "list", public_read Anonymous, secrets [];
-    search(SearchRequest) = search::api::handle in clients,
+    search(SearchRequest) = search::api::handle in clients on path,
         audit "search", public_read Users, secrets [];
-    sum_tree(SumTreeRequest) = search::api::sum_tree in clients,
+    sum_tree(SumTreeRequest) = search::api::sum_tree in clients on path,
         audit "list", public_read Users, secrets [], needs LEVEL_22 for "sums by user and by age";
-    make_directory(MakeDirectoryRequest) = files::api::make_directory::handle in changes,
+    make_directory(MakeDirectoryRequest) = files::api::make_directory::handle in changes on path,
         audit "mkdir", public_read No, secrets (identity::of_new_directory), retry replayed,
         needs FULL_RESTORES for "options for existing directories" if |request| request.existing != 0;
-    rename(RenameRequest) = files::api::rename::handle in changes,
+    rename(RenameRequest) = files::api::rename::handle in changes on from,
         audit "move", public_read No, secrets [], retry replayed;
-    delete(DeleteRequest) = files::api::delete::handle in changes,
+    delete(DeleteRequest) = files::api::delete::handle in changes on path,
         audit "delete", public_read No, secrets [], retry replayed;
     batch_stat(BatchStatRequest) = files::api::batch_stat::handle in lookups per items,
         audit "stat", public_read Anonymous, secrets [];
@@ -219,13 +227,13 @@ calls! { Names in names {
 } }
 
 calls! { Trash in trash {
-    list(ListRequest) = trash::api::list_trash::handle in clients,
+    list(ListRequest) = trash::api::list_trash::handle in clients on path,
         audit "trash.list", public_read No, secrets [], name "ListTrash";
-    restore(RestoreRequest) = trash::api::restore_trash::handle in changes,
+    restore(RestoreRequest) = trash::api::restore_trash::handle in changes on to,
         audit "trash.restore", public_read No, secrets [], retry replayed, name "RestoreTrash";
-    empty(EmptyRequest) = trash::api::empty_trash::handle in clients,
+    empty(EmptyRequest) = trash::api::empty_trash::handle in clients on path,
         audit "trash.empty", public_read No, secrets [], retry identified, name "EmptyTrash";
-    forecast(ForecastRequest) = trash::api::forecast::handle in lookups,
+    forecast(ForecastRequest) = trash::api::forecast::handle in lookups on path,
         audit "stat", public_read No, secrets [], name "ForecastTrash";
 } }
 
@@ -249,9 +257,9 @@ calls! { Registry in registry {
 } }
 
 calls! { Access in access {
-    create_bucket(CreateBucketRequest) = buckets::api::compat::create in changes,
+    create_bucket(CreateBucketRequest) = buckets::api::compat::create in changes on name,
         audit "bucket.create", public_read No, secrets [], retry replayed;
-    delete_bucket(DeleteBucketRequest) = buckets::api::delete::handle in changes,
+    delete_bucket(DeleteBucketRequest) = buckets::api::delete::handle in changes on name,
         audit "bucket.delete", public_read No, secrets [];
     remove_user(RemoveUserRequest) = access::api::groups::remove_user in changes,
         audit "user.remove", public_read No, secrets [];
@@ -268,12 +276,12 @@ calls! { Access in access {
         audit "group.members", public_read No, secrets [];
     list_groups(ListGroupsRequest) = access::api::groups::list in clients,
         audit "group.list", public_read No, secrets [];
-    change_grant(ChangeGrantRequest) = access::api::grants::change in changes,
+    change_grant(ChangeGrantRequest) = access::api::grants::change in changes on path,
         audit "grant.change", public_read No, secrets [],
         needs ENTRY_GRANTS for "shares that belong to a file or directory" if |request| request.kind != 0;
-    list_grants(ListGrantsRequest) = access::api::grants::list in clients,
+    list_grants(ListGrantsRequest) = access::api::grants::list in clients on path,
         audit "grant.list", public_read Users, secrets [];
-    explain(ExplainRequest) = access::api::grants::explain in clients,
+    explain(ExplainRequest) = access::api::grants::explain in clients on path,
         audit "grant.explain", public_read Users, secrets [];
     create_key(CreateKeyRequest) = access::api::keys::create in changes,
         audit "key.create", public_read No, secrets [secret_access_key], retry identified;
@@ -295,11 +303,11 @@ calls! { Access in access {
         audit "user.list", public_read No, secrets [];
     relink_user(RelinkUserRequest) = sso::identities::relink in changes,
         audit "user.relink", public_read No, secrets [];
-    create_share(CreateShareRequest) = access::api::shares::create in changes,
+    create_share(CreateShareRequest) = access::api::shares::create in changes on path,
         audit "share.create", public_read No, secrets [password], retry replayed;
     list_shares(ListSharesRequest) = access::api::shares::list in clients,
         audit "share.list", public_read No, secrets [];
-    list_shares_below(ListSharesBelowRequest) = access::api::shares::list_below in clients,
+    list_shares_below(ListSharesBelowRequest) = access::api::shares::list_below in clients on path,
         audit "share.list", public_read No, secrets [];
     revoke_share(RevokeShareRequest) = access::api::shares::revoke in changes,
         audit "share.revoke", public_read No, secrets [];
@@ -316,21 +324,21 @@ calls! { Access in access {
 calls! { Objects in objects {
     authenticate(AuthenticateRequest) = objects::api::for_gateways::authenticate in lookups,
         audit "login", public_read No, secrets [];
-    get_cors_rules(GetCorsRulesRequest) = objects::api::for_gateways::cors_rules in lookups,
+    get_cors_rules(GetCorsRulesRequest) = objects::api::for_gateways::cors_rules in lookups on bucket,
         audit "bucket.list", public_read No, secrets [];
-    get_bucket_settings(GetBucketSettingsRequest) = objects::api::get::bucket_settings in lookups,
+    get_bucket_settings(GetBucketSettingsRequest) = objects::api::get::bucket_settings in lookups on bucket,
         audit "bucket.list", public_read Anonymous, secrets [];
-    get_object(GetObjectRequest) = objects::api::get::object in lookups,
+    get_object(GetObjectRequest) = objects::api::get::object in lookups on path | bucket,
         audit "download", public_read Anonymous, secrets [];
     batch_get_object(BatchGetObjectRequest) = objects::api::get::batch in lookups per items,
         audit "download", public_read Anonymous, secrets [];
-    list_objects(ListObjectsRequest) = objects::api::list::objects in clients,
+    list_objects(ListObjectsRequest) = objects::api::list::objects in clients on path | bucket,
         audit "list", public_read Anonymous, secrets [];
-    list_multipart_uploads(ListMultipartUploadsRequest) = objects::api::list::multipart_uploads in clients,
+    list_multipart_uploads(ListMultipartUploadsRequest) = objects::api::list::multipart_uploads in clients on bucket,
         audit "list", public_read No, secrets [];
-    list_parts(ListPartsRequest) = objects::api::list::parts in clients,
+    list_parts(ListPartsRequest) = objects::api::list::parts in clients on bucket,
         audit "list", public_read Anonymous, secrets [];
-    find_import(FindImportRequest) = objects::api::find_import::handle in lookups,
+    find_import(FindImportRequest) = objects::api::find_import::handle in lookups on bucket,
         audit "list", public_read No, secrets [], needs PAST_IMPORTS for "records of imports";
     change_objects(ChangeObjectsRequest) = objects::api::change::handle in changes per changes,
         audit "object.change", public_read No, secrets [],
@@ -339,22 +347,22 @@ calls! { Objects in objects {
 
 calls! { Mounts in mounts {
     // Takes its permit for lookups only after it has waited for pending changes.
-    lookup(LookupRequest) = mounts::api::read::lookup in clients,
+    lookup(LookupRequest) = mounts::api::read::lookup in clients on path | place,
         audit "download", public_read Users, secrets [];
-    read_directory(ReadDirectoryRequest) = mounts::api::read::directory in clients,
+    read_directory(ReadDirectoryRequest) = mounts::api::read::directory in clients on directory,
         audit "list", public_read Users, secrets [];
-    get_space(GetSpaceRequest) = mounts::api::read::space in lookups,
+    get_space(GetSpaceRequest) = mounts::api::read::space in lookups on directory,
         audit "stat", public_read Users, secrets [];
     change_files(ChangeFilesRequest) = mounts::api::change_files::handle in changes per changes,
         audit "mount.change", public_read No, secrets [];
     // A renewal must not wait behind the mount's own changes.
     register(RegisterRequest) = mounts::api::register::handle in clients,
         audit "mount.begin", public_read Users, secrets [], retry replayed;
-    list_mounts(ListMountsRequest) = mounts::api::read::mounts in clients,
+    list_mounts(ListMountsRequest) = mounts::api::read::mounts in clients on locks_at,
         audit "lease.list", public_read No, secrets [];
     break_lease(BreakLeaseRequest) = mounts::api::register::break_lease in clients,
         audit "lease.break", public_read No, secrets [];
-    delegate(DelegateRequest) = delegations::api::grant in changes,
+    delegate(DelegateRequest) = delegations::api::grant in changes on directory,
         audit "mount.delegation", public_read No, secrets [];
     poll_delegations(PollDelegationsRequest) = delegations::api::poll in polls,
         audit "mount.delegation", public_read No, secrets [], is_poll true;
@@ -378,7 +386,7 @@ calls! { Stores in kv {
         audit "kv.recover", public_read No, secrets [], retry recorded;
     list_stores(ListStoresRequest) = stores::api::list::handle in clients,
         audit "kv.list", public_read No, secrets [];
-    open_store(OpenStoreRequest) = stores::api::open::handle in lookups,
+    open_store(OpenStoreRequest) = stores::api::open::handle in lookups on name,
         audit "kv.open", public_read No, secrets [];
 } }
 
@@ -406,21 +414,21 @@ calls! { Replication in replication {
 calls! { Buckets in buckets {
     list_bucket_configs(ListBucketConfigsRequest) = buckets::api::list::handle in clients,
         audit "bucket.list", public_read No, secrets [];
-    configure_bucket(ConfigureBucketRequest) = buckets::api::configure::handle in changes,
+    configure_bucket(ConfigureBucketRequest) = buckets::api::configure::handle in changes on name,
         audit "bucket.set", public_read No, secrets [], retry replayed unless dry_run,
         needs LATEST for "these settings of a bucket"
             if |request| catalog::level_of(request.config.as_ref()) > levels::PREVIOUS_LEVEL
                 || request.config.as_ref().is_some_and(|config| owning_group(config.owner()).is_some());
-    list_snapshots(ListSnapshotsRequest) = snapshots::api::list in clients,
+    list_snapshots(ListSnapshotsRequest) = snapshots::api::list in clients on bucket,
         audit "snapshot.list", public_read No, secrets [];
-    change_snapshot(ChangeSnapshotRequest) = snapshots::api::change in changes,
+    change_snapshot(ChangeSnapshotRequest) = snapshots::api::change in changes on bucket,
         audit "snapshot.change", public_read No, secrets [];
-    diff_snapshots(DiffSnapshotsRequest) = snapshots::api::diff in clients,
+    diff_snapshots(DiffSnapshotsRequest) = snapshots::api::diff in clients on bucket,
         audit "snapshot.diff", public_read No, secrets [];
 } }
 
 calls! { Changes in changes {
-    watch(WatchRequest) = changes::api::watch in watches,
+    watch(WatchRequest) = changes::api::watch in watches on path,
         audit "watch", public_read No, secrets [], is_poll true;
 } }
 
@@ -456,6 +464,11 @@ calls! { Gateways in gateway {
         audit "gatewayheartbeat", public_read No, secrets [], name "GatewayHeartbeat";
     locate(LocateRequest) = status::api::gateways::locate in lookups,
         audit "status", public_read No, secrets [], name "LocateGateway";
+} }
+
+calls! { Load in load {
+    get_load(GetLoadRequest) = load::api::handle in clients,
+        audit "status", public_read Users, secrets [], is_poll true;
 } }
 
 calls! { Webhooks in webhooks {

@@ -13,6 +13,7 @@ use common::tls::Role;
 use prost::Message;
 use proto::control::Rpc;
 use proto::error::{ErrorCode, RpcError};
+use proto::load::Amounts;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::reply::Body as Reply;
@@ -27,6 +28,7 @@ use server::slots::Holder;
 use tonic::Request;
 use tonic::metadata::MetadataMap;
 
+use crate::context::call_load::{self, Subjects};
 use crate::context::names_group::reply_body;
 use crate::context::parking::{self, Awaited};
 use crate::context::request_key::{Replies, RequestKey};
@@ -172,6 +174,7 @@ impl Call {
             && let Ok(body) = self.context.keyring.verify(self.context.now(), &token)
         {
             self.mark_authenticated(body.principal().user);
+            self.trail.charge_principal(body.principal());
         }
     }
 
@@ -236,6 +239,7 @@ pub(crate) fn serve<'a, Q, R, H, F>(
     context: &'a Arc<Context>,
     lane: &'a Admission,
     row: &'static Row,
+    subjects: Subjects,
     request: Request<Q>,
     handle: H,
 ) -> Answer<'a, R>
@@ -247,9 +251,11 @@ where
 {
     // A fenced supernode (`memory/group_conflicts.rs`) refuses only clients. It still serves clusters, because their
     // calls renew or lift the fence.
-    let fence = if std::ptr::eq(lane, &context.clusters) { Ok(()) } else { context.conflicts.check_fence() };
+    let is_from_server = std::ptr::eq(lane, &context.clusters);
+    let fence = if is_from_server { Ok(()) } else { context.conflicts.check_fence() };
     let peer = Peer::of(&request).and_then(|peer| peer.address().parse().ok());
-    let trail = Arc::new(Trail::new(context, row.action, peer));
+    let load_key = call_load::initial_key(Peer::of(&request), peer, request.metadata());
+    let trail = Arc::new(Trail::new(context, row.action, peer, load_key));
     let call =
         fence.and_then(|()| Call::from_request(context, row, &trail, &request)).inspect(Call::attribute_forwarded);
     let sender = Peer::of(&request).map(Peer::holder);
@@ -257,7 +263,9 @@ where
     let of_handler = Arc::clone(&trail);
     let handler =
         |request| async move { handle(call?, request).await.inspect_err(|error| of_handler.record_if_denied(error)) };
-    let answer = context.dispatcher.serve(lane, row.name, request, handler);
+    let charged = (!is_from_server).then(|| Arc::clone(&trail));
+    let count = move |amounts| count_load(context, charged.as_deref(), subjects, amounts);
+    let answer = context.dispatcher.serve_counted(lane, row.name, request, count, handler);
     Box::pin(async move {
         let mut answer = answer.await;
         // The request holds no permit of its lane during these waits.
@@ -272,6 +280,14 @@ where
             Err(error) => Err(tonic::Status::from(error)),
         }
     })
+}
+
+/// `trail` is `None` for the call of a server.
+fn count_load(context: &Context, trail: Option<&Trail>, subjects: Subjects, amounts: Amounts) {
+    let Some(trail) = trail else { return };
+    for (key, part) in subjects.divide(trail.load_key(), amounts) {
+        context.dispatcher.load.count(key, part);
+    }
 }
 
 fn token(metadata: &MetadataMap) -> String {

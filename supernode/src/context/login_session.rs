@@ -9,6 +9,7 @@ use common::error::Kind;
 use common::ids::UserId;
 use common::time::ClusterTime;
 use proto::error::{ErrorCode, RpcError};
+use proto::load::LoadKey;
 use proto::names::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
@@ -42,6 +43,8 @@ pub(crate) struct LoginSession {
     pub(crate) expires: ClusterTime,
     /// See [`Caller::public`].
     pub(crate) public: bool,
+    /// The account of the caller's load, for tickets.
+    pub(crate) load_key: LoadKey,
 }
 
 impl LoginSession {
@@ -78,10 +81,11 @@ impl LoginSession {
                     return Err(unauthenticated(&ticket::Error::Expired.to_string()));
                 }
                 call.trail.identify(&named.user, AccessKeyId::of_login(body.login_id));
+                call.trail.charge_principal(body.principal());
                 let expires = ClusterTime::from_millis(body.expires_millis);
                 let admits_anonymous = call.row.public_read == PublicRead::Anonymous;
                 let public = context.config.public_read && call.row.public_read != PublicRead::No;
-                let session = Self { principal: body.principal(), expires, public };
+                let session = Self { principal: body.principal(), expires, public, load_key: call.trail.load_key() };
                 // Anonymous callers commit nothing, so they do not count as active users.
                 if session.is_anonymous() {
                     return if admits_anonymous { Ok(session) } else { Err(needs_login().into()) };

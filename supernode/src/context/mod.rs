@@ -5,6 +5,7 @@ pub(crate) mod affiliation;
 pub(crate) mod backup_status;
 pub(crate) mod batch;
 pub(crate) mod call;
+pub(crate) mod call_load;
 pub(crate) mod clusters;
 pub(crate) mod content_reply;
 pub(crate) mod convert;
@@ -57,6 +58,7 @@ use crate::context::memory::gateway_registry::GatewayRegistry;
 use crate::context::memory::group_conflicts::GroupConflicts;
 use crate::context::memory::key_limits::KeyLimits;
 use crate::context::memory::keyring::Keyring;
+use crate::context::memory::load_surveys::LoadSurveys;
 use crate::context::memory::login_limits::LoginLimits;
 use crate::context::memory::open_sessions::OpenSessions;
 use crate::context::memory::passwords::Passwords;
@@ -107,6 +109,7 @@ pub(crate) struct Context {
     pub(crate) encryption: EncryptionReports,
     pub(crate) gateways: GatewayRegistry,
     pub(crate) caller_links: CallerLinks,
+    pub(crate) load_surveys: LoadSurveys,
     /// Guards the clusters and the sites of the machines.
     pub(crate) locations: Mutex<LocationMap>,
     /// Upload sessions that have no row yet.

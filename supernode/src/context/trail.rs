@@ -1,5 +1,6 @@
 //! Writes the audit records of one request, for events without a Raft command of their own: logins, reads,
-//! administrators' orders, and requests that are denied before a command is proposed.
+//! administrators' orders, and requests that are denied before a command is proposed. The trail outlives the handler,
+//! so it also carries the account of the request's load.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,6 +10,8 @@ use common::ids::RequestId;
 use parking_lot::Mutex;
 use proto::audit::v1::{Record, Source};
 use proto::error::{ErrorCode, RpcError};
+use proto::load::LoadKey;
+use proto::ticket::Principal;
 use proto::trace::TraceParent;
 
 use crate::context::Context;
@@ -37,11 +40,18 @@ struct State {
     latest: Option<AwaitedRecord>,
     has_denial: bool,
     awaited: Option<Awaited>,
+    load_key: LoadKey,
 }
 
 impl Trail {
-    pub(crate) fn new(context: &Arc<Context>, action: &'static str, peer: Option<SocketAddr>) -> Self {
-        Self { context: Arc::clone(context), action, peer, request_id: None, state: Arc::default() }
+    pub(crate) fn new(
+        context: &Arc<Context>,
+        action: &'static str,
+        peer: Option<SocketAddr>,
+        load_key: LoadKey,
+    ) -> Self {
+        let state = Arc::new(Mutex::new(State { load_key, ..State::default() }));
+        Self { context: Arc::clone(context), action, peer, request_id: None, state }
     }
 
     /// The trail of one item of a batch, whose records get the item's `request_id`.
@@ -51,6 +61,23 @@ impl Trail {
 
     pub(crate) fn identify(&self, user: &str, key: Option<AccessKeyId>) {
         self.state.lock().identity = Some((user.to_owned(), key));
+    }
+
+    /// Charges the request's load to `principal`, whose token was verified.
+    pub(super) fn charge_principal(&self, principal: Principal) {
+        let key = &mut self.state.lock().load_key;
+        key.user_id = principal.user.get();
+        key.access_key = AccessKeyId::of_login(principal.login).map_or(0, AccessKeyId::login);
+    }
+
+    /// Charges the request's load to the bucket of `path`, whatever the request names.
+    pub(crate) fn charge_bucket(&self, path: &str) {
+        let key = &mut self.state.lock().load_key;
+        *key = key.with_bucket(path);
+    }
+
+    pub(super) fn load_key(&self) -> LoadKey {
+        self.state.lock().load_key
     }
 
     /// The time, address and request id for an audit record.

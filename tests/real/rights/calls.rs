@@ -31,6 +31,9 @@ use proto::files::v1 as files;
 use proto::files::v1::files_client::FilesClient;
 use proto::gateway::v1 as gateway;
 use proto::gateway::v1::gateways_client::GatewaysClient;
+use proto::load::v1 as load;
+use proto::load::v1::load_client::LoadClient;
+use proto::load::v1::meters_client::MetersClient;
 use proto::loss::v1 as loss;
 use proto::loss::v1::losses_client::LossesClient;
 use proto::names::v1 as names;
@@ -179,6 +182,8 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
     let envelope = envelope(&cluster_id, node_id);
     match method.strip_prefix("dbfs.").unwrap() {
         "server.v1.Server/Inspect" => ask!(ServerClient.inspect(InspectRequest {})),
+        "load.v1.Load/GetLoad" => ask!(LoadClient.get_load(load::GetLoadRequest { limit: 1, ..Default::default() })),
+        "load.v1.Meters/ReadMeter" => ask!(MetersClient.read_meter(load::ReadMeterRequest {})),
         // Without a name, the request fails after the permission check.
         "gateway.v1.Gateways/Heartbeat" => ask!(GatewaysClient.heartbeat(gateway::HeartbeatRequest::default())),
         "gateway.v1.Gateways/Locate" => ask!(GatewaysClient.locate(gateway::LocateRequest {})),
@@ -583,6 +588,7 @@ impl World {
             epoch: self.epoch,
             expires: ClusterTime::from_millis(u64::MAX),
             principal: Principal::NOBODY,
+            load_key: None,
         }
     }
 }

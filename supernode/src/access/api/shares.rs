@@ -128,7 +128,8 @@ pub(crate) async fn open(call: Call, request: wire::OpenShareRequest) -> Result<
     let token = login_session::issue(context, &user, Some(terms))?.token;
     let shown = if request.count_download {
         let principal = Principal { user: user.id, generation: user.token_generation, login: share.key.id.login() };
-        count_download(&call, LoginSession { principal, expires: now.cluster, public: false }, usable).await?
+        let session = LoginSession { principal, expires: now.cluster, public: false, load_key: Default::default() };
+        count_download(&call, session, usable).await?
     } else {
         call.trail.record(Record { path: share.key.path.clone(), ..Record::default() });
         to_wire(&share, &user, now)

@@ -12,6 +12,7 @@ use common::time::ClusterTime;
 use consensus::Timeline;
 use parking_lot::RwLock;
 use proto::error::{ErrorCode, RpcError};
+use proto::load::LoadKey;
 use proto::ticket::{self, Body, Principal, Purpose, SigningKey, TicketVerifier, VerifyingKey};
 
 use crate::model::access::key::Seed;
@@ -69,6 +70,19 @@ impl Keyring {
         principal: Principal,
         purpose: Purpose,
     ) -> Result<Vec<u8>, RpcError> {
+        self.sign_charged(epoch, now, lifetime, principal, purpose, None)
+    }
+
+    /// Like [`Keyring::sign`]. Nodes charge the load of the ticket to `load_key`.
+    pub(crate) fn sign_charged(
+        &self,
+        epoch: Option<Epoch>,
+        now: ClusterTime,
+        lifetime: Duration,
+        principal: Principal,
+        purpose: Purpose,
+        load_key: Option<LoadKey>,
+    ) -> Result<Vec<u8>, RpcError> {
         let current = self.keys.read().current.as_ref().map(|(key, _)| Arc::clone(key));
         let key = current.ok_or_else(|| {
             RpcError::new(Kind::Retry, ErrorCode::NoKey, "the names group has no signing key yet")
@@ -82,6 +96,7 @@ impl Keyring {
             login_id: principal.login,
             names_timeline: self.timeline.get(),
             names_epoch: epoch.map(Epoch::get),
+            load_key,
             purpose: Some(purpose),
         }))
     }

@@ -14,6 +14,7 @@ pub(crate) mod gateway_registry;
 pub(crate) mod group_conflicts;
 pub(crate) mod key_limits;
 pub(crate) mod keyring;
+pub(crate) mod load_surveys;
 pub(crate) mod login_limits;
 pub(crate) mod open_sessions;
 pub(crate) mod passwords;

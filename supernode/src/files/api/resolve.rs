@@ -152,7 +152,9 @@ fn to_wire(
     };
     let purpose = Purpose::Read(limit_caching(read, &found.cache_rule));
     let epoch = Some(context.group.applied_epoch());
-    let ticket = context.keyring.sign(epoch, context.now(), lifetime.get(), session.principal, purpose)?;
+    let load_key = Some(session.load_key.with_bucket(&found.entry.path));
+    let ticket =
+        context.keyring.sign_charged(epoch, context.now(), lifetime.get(), session.principal, purpose, load_key)?;
     Ok(wire::ResolveReply {
         entry: Some(session.show(found.entry)),
         ticket: ticket.into(),

@@ -45,6 +45,7 @@ async fn run_lookup(
         return Ok(wire::LookupReply { limits: Some(limits), ..Default::default() });
     }
     let (reply, found) = call.read(move |tables| nodes::lookup(tables, session.caller(tables)?, &request, now)).await?;
+    charge_bucket(call, reply.node.as_ref());
     let content = match found {
         Some(found) => Some(resolve::reply(call, session, found, true).await?),
         None => None,
@@ -62,11 +63,23 @@ pub(crate) async fn directory(
     let clock = call.context.clock.clone();
     let nodes_max = limits.page_entries_max.min(PAGE_NODES_MAX) as usize;
     let viewer = request.mount_id;
+    let is_root = request.directory == proto::mounts::ROOT_NUMBER;
     let read = call.read_directory(move |tables| {
         let budget = Budget::from_now(rows_max, &clock);
         nodes::read_directory(tables, session.caller(tables)?, &request, nodes_max, budget)
     });
-    call.context.read_for_mount(viewer, Box::pin(read)).await
+    let reply = call.context.read_for_mount(viewer, Box::pin(read)).await?;
+    if !is_root {
+        charge_bucket(&call, reply.nodes.first());
+    }
+    Ok(reply)
+}
+
+/// Charges the load to the bucket of `node`. The number of each directory would otherwise take a key of its own.
+fn charge_bucket(call: &Call, node: Option<&wire::Node>) {
+    if let Some(entry) = node.and_then(|node| node.entry.as_ref()) {
+        call.trail.charge_bucket(&entry.path);
+    }
 }
 
 pub(crate) async fn space(call: Call, request: wire::GetSpaceRequest) -> Result<wire::Space, RpcError> {

@@ -34,9 +34,14 @@ pub(crate) async fn handle(call: Call, request: wire::OpenStoreRequest) -> Resul
     let key_lifetime = deadline.map(|deadline| Duration::from_millis(now.millis_until(deadline)));
     let lifetime = key_lifetime.map_or(TICKET_LIFETIME, |left| left.min(TICKET_LIFETIME));
     let purpose = Purpose::Store(ticket::v1::Store { store_id: store.id, rights: rights.bits() });
+    let definition = store.definition();
+    let load_key = Some(session.load_key.with_bucket(&definition.name));
     Ok(wire::OpenStoreReply {
-        definition: Some(store.definition()),
-        ticket: context.keyring.sign(epoch, now.cluster, lifetime, session.principal, purpose)?.into(),
+        definition: Some(definition),
+        ticket: context
+            .keyring
+            .sign_charged(epoch, now.cluster, lifetime, session.principal, purpose, load_key)?
+            .into(),
         issued_millis: now.cluster.as_millis(),
         expires_in_millis: u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX),
         cluster: cluster.name,

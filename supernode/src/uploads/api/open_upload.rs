@@ -355,7 +355,8 @@ async fn reply(
                 copies: opened.copies,
                 charged_to: opened.size_max.and(opened.charged_to),
             });
-            context.keyring.sign(Some(epoch), context.now(), lifetime.get(), session.principal, purpose)?
+            let key = Some(session.load_key.with_bucket(&opened.path));
+            context.keyring.sign_charged(Some(epoch), context.now(), lifetime.get(), session.principal, purpose, key)?
         }
         _ => Vec::new(),
     };
