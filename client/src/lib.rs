@@ -53,6 +53,7 @@ pub mod upload;
 mod client;
 
 pub mod access;
+pub mod activity;
 pub mod backup;
 pub mod buckets;
 pub mod changes;

@@ -1,5 +1,6 @@
 //! The calls of `mounts.proto`, on which the mount is built.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -45,8 +46,11 @@ impl<'a> Mounts<'a> {
         Box::pin(self.0.read("get space", wire::GetSpaceRequest { directory, wanted_bytes }))
     }
 
-    /// Registers, renews or removes a mount.
+    /// Registers, renews or removes a mount. From then on, the load of this client counts for that mount.
     pub fn register(self, request: wire::RegisterRequest) -> Reply<'a, wire::RegisterReply> {
+        if request.mount.as_ref().is_some_and(|mount| mount.lock.is_none()) {
+            self.0.0.mount_id.store(request.mount_id, Ordering::Relaxed);
+        }
         let spec = CallSpec::leader("register mount", self.0.0.supernodes());
         Box::pin(async move {
             // A mount that runs through an upgrade learns of the new level here.

@@ -93,6 +93,7 @@ mod team_fixture;
 mod tenant;
 mod terminal;
 mod tier;
+mod top;
 mod torture;
 mod traces;
 mod updates;

@@ -56,7 +56,7 @@ declare_handles! {
     /// The audit log.
     audit -> Audit;
 
-    /// The status of the installation.
+    /// The status of the installation, and the [load](crate::activity) of its clients.
     monitoring -> Monitoring;
     /// The administration of clusters and their nodes.
     clusters -> Clusters;

@@ -18,8 +18,8 @@ use proto::error::{ErrorCode, RpcError};
 use proto::names::v1 as names;
 use proto::trace::TRACE_PARENT_HEADER;
 use proto::{
-    AUTHORIZATION_HEADER, FORWARDED_FOR_HEADER, IDEMPOTENCY_BORN_HEADER, IDEMPOTENCY_KEY_HEADER, PROTOCOL_VERSION,
-    PROTOCOL_VERSION_MIN,
+    AUTHORIZATION_HEADER, FORWARDED_FOR_HEADER, IDEMPOTENCY_BORN_HEADER, IDEMPOTENCY_KEY_HEADER, MOUNT_ID_HEADER,
+    PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
 };
 use tonic::{Code, Request, Status};
 
@@ -182,6 +182,10 @@ impl Router {
         metadata.insert(TRACE_PARENT_HEADER, self.trace.header());
         if let Some(address) = &self.forwarded_for {
             metadata.insert(FORWARDED_FOR_HEADER, address.clone());
+        }
+        let mount_id = self.mount_id.load(Ordering::Relaxed);
+        if mount_id != 0 && call.spec.group.role == Role::Supernode {
+            metadata.insert(MOUNT_ID_HEADER, mount_id.into());
         }
         Attempt { member, path: call.path, request }
     }

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use bytes::Bytes;
 use common::tls::Reloadable;
@@ -53,6 +53,7 @@ impl Router {
             descriptors: self.descriptors,
 
             forwarded_for: address.to_string().parse().ok(),
+            mount_id: AtomicU64::new(0),
             session: RwLock::new(Session { token, renewal: None }),
             trace: TraceParent::new(&settings.seams.random),
             throttle: Throttle::new(settings.seams.clock.clone(), settings.limits.bytes_per_second_max),

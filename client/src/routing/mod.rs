@@ -35,7 +35,7 @@ mod undecided;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use common::ids::ClusterId;
@@ -95,6 +95,8 @@ pub(crate) struct Router {
     login_pools: Option<Arc<LoginPools>>,
     /// The IP address of the user for whom a gateway calls.
     forwarded_for: Option<AsciiMetadataValue>,
+    /// The mount that this client serves, or 0. The servers show the client's load under it.
+    pub(crate) mount_id: AtomicU64,
     /// Background tasks that no download waits for: reports, and writes to the shared cache.
     pub(crate) reporting: TaskTracker,
     pub(crate) shared_cache: Option<Arc<SharedCache>>,
@@ -166,6 +168,7 @@ impl Router {
             cluster_failures: Arc::default(),
             login_pools: None,
             forwarded_for: None,
+            mount_id: AtomicU64::new(0),
             reporting: TaskTracker::new(),
             session,
             trace,

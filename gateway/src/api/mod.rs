@@ -8,6 +8,7 @@ mod input;
 mod output;
 pub(crate) mod page;
 
+mod activity;
 mod audit;
 mod buckets;
 mod changes;
@@ -73,6 +74,7 @@ pub(crate) fn routes() -> OpenApiRouter<Gateway> {
         .routes(routes!(shares::revoke_share))
         .routes(routes!(audit::read_audit))
         .routes(routes!(status::get_status))
+        .routes(routes!(activity::get_activity))
         .routes(routes!(status::change_node))
         .routes(routes!(stores::list_stores))
 }

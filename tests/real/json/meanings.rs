@@ -32,6 +32,7 @@ pub(super) fn of_all_types() -> Vec<Meanings> {
         of::<client::webhooks::WebhookStatus>("webhook list: "),
         of::<client::erasure::ErasureStatus>("erasure state: "),
         of::<client::health::StatusDocument>("status: "),
+        of::<client::activity::Activity>("activity: "),
         of::<client::names::GroupState>("group: "),
         of::<client::names::Member>("member: "),
         of::<client::names::ClusterState>("cluster: "),

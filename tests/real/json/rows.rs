@@ -87,6 +87,7 @@ pub(super) const SUCCESSES: &[(&str, &[&str])] = &[
     ("kv drop", &["kv", "drop", "--yes", "cache"]),
     ("kv purge", &["kv", "purge", "--yes", "cache"]),
     ("top", &["top"]),
+    ("top --by", &["top", "--by", "client"]),
     ("debug bundle", &["debug", "bundle", "BUNDLE", "--data", "@data"]),
     ("leader", &["leader"]),
     ("heal status", &["heal", "status"]),

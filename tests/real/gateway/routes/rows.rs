@@ -181,6 +181,7 @@ const ACCOUNTS: &[Row] = &[
         change(format!("keys/{}", key["access_key_id"].as_str().unwrap())).with_list_probe("keys?user=alice", name)
     }),
     ("GET audit", ADMIN, |_, _| read("audit?limit=1", "sequence")),
+    ("GET activity", "fffffff+", |_, _| read("activity?by=client&sort=requests", "\"only_own\":false")),
     ("GET status", "fffffff+", |_, _| read("status", "audit_bytes")),
     ("PATCH clusters/{cluster}/nodes/{node}", ADMIN, |all, _| {
         let status = call(&all.team.admin, "GET status", Value::Null).json();

@@ -7,6 +7,7 @@ use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
+use client::activity::Activity;
 use client::names::Report;
 use common::time::Instant;
 use futures::{StreamExt, stream};
@@ -17,12 +18,12 @@ use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line as Row, Span};
 use ratatui::widgets::Paragraph;
 use ratatui::{DefaultTerminal, Frame};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use unicode_width::UnicodeWidthStr;
 
-use super::feed::StatusFeed;
+use super::feed::{Sample, StatusFeed};
 use super::throughput::{History, Throughput};
-use super::view::{self, Cell, Line, Order};
+use super::view::{self, Cell, Line, Order, Selection};
 use crate::context::Context;
 use crate::output::console::{Colour, Console};
 use crate::output::failure::Failure;
@@ -38,18 +39,22 @@ const KEYS_MAX: usize = 64;
 /// The number of columns that an arrow key scrolls horizontally.
 const COLUMNS_AT_ONCE: usize = 8;
 
-pub(super) async fn run(context: &Context) -> Result<(), Failure> {
+pub(super) async fn run(context: &Context, selection: Selection) -> Result<(), Failure> {
     let clock = &context.seams.clock;
     // Discards warnings, which would otherwise garble the screen.
     let silent = Console::to_writers(&context.options, Box::new(io::sink()), Box::new(io::sink()));
     let feed = StatusFeed::new(Context { console: silent, ..context.clone() });
-    let mut updates = pin!(stream::unfold((feed, Duration::ZERO), |(mut feed, wait)| async move {
-        clock.sleep(wait).await;
-        Some((feed.status().await, (feed, PERIOD)))
+    let (query, wanted) = watch::channel(selection.query());
+    let mut updates = pin!(stream::unfold((feed, wanted, Duration::ZERO), |(mut feed, mut wanted, wait)| async move {
+        // A key that selects other rows ends the wait.
+        let _ = clock.timeout(wait, wanted.changed()).await;
+        let query = *wanted.borrow_and_update();
+        Some((feed.sample(query).await, (feed, wanted, PERIOD)))
     }));
     let mut terminal = Terminal::open()?;
     let mut keys = spawn_key_reader();
-    let mut screen = Screen { has_colour: context.console.has_colour(), since: clock.now(), ..Screen::default() };
+    let mut screen =
+        Screen { has_colour: context.console.has_colour(), since: clock.now(), selection, ..Screen::default() };
     loop {
         terminal.0.draw(|frame| screen.draw(frame, clock.now())).map_err(|error| Failure::output(&error))?;
         tokio::select! {
@@ -57,6 +62,9 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
                 Some(Ok(key)) => match screen.handle_key(key) {
                     KeyAction::Quit => return Ok(()),
                     KeyAction::Interrupt => return Err(Failure::interrupted()),
+                    KeyAction::Select => {
+                        query.send_replace(screen.selection.query());
+                    }
                     KeyAction::Other => {}
                 },
                 Some(Err(error)) => return Err(Failure::of(ErrorCode::Process, format!("cannot read the keyboard: {error}"))),
@@ -117,6 +125,8 @@ fn spawn_key_reader() -> mpsc::Receiver<io::Result<Option<KeyEvent>>> {
 enum KeyAction {
     Quit,
     Interrupt,
+    /// The selection has changed.
+    Select,
     Other,
 }
 
@@ -124,6 +134,9 @@ enum KeyAction {
 #[derive(Debug, Default)]
 struct Screen {
     report: Option<Report>,
+    /// Arrives with `report`.
+    activity: Option<Result<Activity, String>>,
+    selection: Selection,
     throughput: Option<Throughput>,
     history: History,
     /// Why the last status request failed.
@@ -141,11 +154,12 @@ struct Screen {
 
 impl Screen {
     /// Applies the result of a status request. Fails if the request failed and is not retryable.
-    fn update(&mut self, update: Result<Report, Failure>, now: Instant) -> Result<(), Failure> {
+    fn update(&mut self, update: Result<Sample, Failure>, now: Instant) -> Result<(), Failure> {
         match update {
-            Ok(report) => {
+            Ok(Sample { report, activity }) => {
                 self.throughput = self.history.add(now, &report);
                 self.report = Some(report);
+                self.activity = Some(activity);
                 self.failure = None;
                 self.since = now;
             }
@@ -162,6 +176,14 @@ impl Screen {
         match key.code {
             KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => return KeyAction::Interrupt,
             KeyCode::Char('q') | KeyCode::Esc => return KeyAction::Quit,
+            KeyCode::Char('b') => {
+                self.selection.by = self.selection.next_grouping();
+                return KeyAction::Select;
+            }
+            KeyCode::Char('s') if self.selection.by.is_some() => {
+                self.selection.sort = self.selection.next_sort();
+                return KeyAction::Select;
+            }
             KeyCode::Char('s') => self.order = self.order.next(),
             // `draw` clamps the scroll position.
             KeyCode::Up | KeyCode::Char('k') => self.top = self.top.saturating_sub(1),
@@ -183,7 +205,11 @@ impl Screen {
         let [top, middle, bottom] = Layout::vertical(rows).areas(frame.area());
         self.draw_lines(frame, top, &head, 0);
         if let Some(report) = &self.report {
-            let body = view::body(report, self.order, middle.width.into());
+            let load = self.activity.as_ref().and_then(|load| load.as_ref().ok());
+            let body = match self.selection.by {
+                Some(_) => load.map(view::load_table).unwrap_or_default(),
+                None => view::body(report, load, self.order, middle.width.into()),
+            };
             let length = |line: &Line| line.iter().map(|cell| cell.text.width()).sum::<usize>();
             let width = body.iter().map(length).max().unwrap_or(0);
             self.page = middle.height.into();
@@ -191,14 +217,24 @@ impl Screen {
             self.left = self.left.min(width.saturating_sub(middle.width.into()));
             self.draw_lines(frame, middle, body.get(self.top..).unwrap_or_default(), self.left);
         }
-        let keys = format!("q quit   s sort by {}   arrows scroll", human::word(&self.order.next()));
-        self.draw_lines(frame, bottom, &[vec![Cell { text: keys, colour: Some(Colour::Dim) }]], 0);
+        self.draw_lines(frame, bottom, &[vec![Cell { text: self.describe_keys(), colour: Some(Colour::Dim) }]], 0);
     }
 
-    /// The headline, with a notice if the status is stale or missing.
+    fn describe_keys(&self) -> String {
+        let next = self.selection.next_grouping();
+        let view = next.map_or_else(|| "nodes".to_owned(), |by| format!("by {}", human::word(&by)));
+        let order = match self.selection.by {
+            Some(_) => human::word(&self.selection.next_sort()),
+            None => human::word(&self.order.next()),
+        };
+        format!("q quit   b {view}   s sort by {order}   arrows scroll")
+    }
+
+    /// The headline and the total load, with a notice if the status is stale or missing.
     fn head(&self, now: Instant, width: usize) -> Vec<Line> {
         let mut head = Vec::new();
         head.extend(self.report.as_ref().map(|report| view::headline(report, self.throughput)));
+        head.extend(self.activity.as_ref().map(view::load_line));
         let notice = match &self.failure {
             Some(reason) => format!("no answer for {}, trying again: {reason}", human::span(now.since(self.since))),
             None if head.is_empty() => "waiting for the supernodes".to_owned(),
@@ -242,6 +278,7 @@ mod tests {
 
     use super::*;
     use crate::fixture::installation;
+    use client::activity::{ActivityRow, Grouping, Measure, Rates};
     use client::names::{Load, NodeState};
     use common::units::ByteCount;
 
@@ -281,6 +318,10 @@ mod tests {
         installation
     }
 
+    fn without_activity(report: Report) -> Sample {
+        Sample { report, activity: Err("an old supernode".to_owned()) }
+    }
+
     fn press(screen: &mut Screen, code: KeyCode) -> KeyAction {
         screen.handle_key(Some(KeyEvent::new(code, KeyModifiers::NONE)))
     }
@@ -288,10 +329,10 @@ mod tests {
     #[test]
     fn small_terminal_shows_the_key_figures() {
         let mut screen = Screen::default();
-        screen.update(Ok(installation_with_load()), at(1)).unwrap();
+        screen.update(Ok(without_activity(installation_with_load())), at(1)).unwrap();
         let mut more = installation_with_load();
         (more.size, more.files) = (ByteCount::mib(21), 13);
-        screen.update(Ok(more), at(3)).unwrap();
+        screen.update(Ok(without_activity(more)), at(3)).unwrap();
         let text = render(&mut screen, (80, 24), at(3));
         let lines: Vec<String> =
             text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
@@ -322,9 +363,34 @@ mod tests {
     }
 
     #[test]
+    fn load_is_shown_above_the_nodes_or_in_their_place() {
+        let rates = Rates { requests_per_second: 12.0, read_bytes_per_second: 3 << 20, written_bytes_per_second: 0 };
+        let activity = Activity {
+            total: rates,
+            rows: vec![ActivityRow { name: "ada".to_owned(), rates, ..ActivityRow::default() }],
+            unattributed: Rates { requests_per_second: 0.2, ..Rates::default() },
+            uncounted_servers: vec!["node 3 does not answer".to_owned()],
+            ..Activity::default()
+        };
+        let mut screen = Screen::default();
+        screen.update(Ok(Sample { report: installation(), activity: Ok(activity) }), at(1)).unwrap();
+        for shows_nodes in [true, false] {
+            let text = render(&mut screen, (100, 40), at(1)).split_whitespace().collect::<Vec<_>>().join(" ");
+            for part in ["12.0 requests/s, 3 MiB/s read", "ada 12.0 3 MiB/s", "(unattributed) 0.2", "is not counted"] {
+                assert!(text.contains(part), "{part} in {text}");
+            }
+            assert!(text.contains("NODE") == shows_nodes && !text.contains("(others)"), "{text}");
+            assert_eq!(press(&mut screen, KeyCode::Char('b')), KeyAction::Select);
+        }
+        assert_eq!(press(&mut screen, KeyCode::Char('s')), KeyAction::Select);
+        let query = screen.selection.query();
+        assert_eq!((query.by, query.sort), (Grouping::Client, Measure::Requests));
+    }
+
+    #[test]
     fn nodes_are_sorted_and_scrolled() {
         let mut screen = Screen::default();
-        screen.update(Ok(installation_with_load()), at(1)).unwrap();
+        screen.update(Ok(without_activity(installation_with_load())), at(1)).unwrap();
         let first = |text: &str| {
             let nodes = ["alpha-1 ", "alpha-2 ", "alpha-3 "];
             let (_, below) = text.split_once("NODE").unwrap();
@@ -357,13 +423,13 @@ mod tests {
         screen.update(Err(silent()), at(12)).unwrap();
         let text = render(&mut screen, (80, 24), at(12));
         assert!(text.starts_with("no answer for 12s, trying again: no server answers\n"), "{text}");
-        screen.update(Ok(installation()), at(13)).unwrap();
+        screen.update(Ok(without_activity(installation())), at(13)).unwrap();
         screen.update(Err(silent()), at(25)).unwrap();
         let text = render(&mut screen, (80, 24), at(33));
         assert!(text.contains("healthy") && text.contains("no answer for 20s"), "{text}");
         // Only administrators see the load.
         assert!(text.contains("alpha-3 ") && !text.contains("CPU"), "{text}");
-        screen.update(Ok(installation()), at(34)).unwrap();
+        screen.update(Ok(without_activity(installation())), at(34)).unwrap();
         assert!(!render(&mut screen, (80, 24), at(34)).contains("no answer"));
         assert!(screen.update(Err(Failure::of(ErrorCode::Denied, "no")), at(35)).is_err());
     }

@@ -1,10 +1,12 @@
 //! The content of `dbfs top`, as lines of coloured cells that are drawn on a terminal or printed as text. Performs no
 //! I/O.
 
+use client::activity::{Activity, ActivityQuery, Grouping, Measure};
 use client::names::{ClusterState, DiskInfo, Load, Member, NodeInfo, NodeState, Replication, Report};
 use common::units::ByteCount;
 use unicode_width::UnicodeWidthStr;
 
+use super::activity;
 use super::throughput::Throughput;
 use crate::commands::status;
 use crate::output::console::Colour;
@@ -14,6 +16,8 @@ use crate::output::human;
 const FULL_PERMILLE: u64 = 900;
 /// CPU and memory usage above this value is highlighted.
 const BUSY_PERMILLE: u32 = 900;
+/// The number of users that are shown above the clusters.
+const OVERVIEW_USERS: u32 = 3;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Cell {
@@ -22,6 +26,41 @@ pub(super) struct Cell {
 }
 
 pub(super) type Line = Vec<Cell>;
+
+/// The load that is shown.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Selection {
+    /// `None`: only the busiest users, above the clusters and nodes.
+    pub(super) by: Option<Grouping>,
+    pub(super) sort: Measure,
+    pub(super) limit: Option<u32>,
+}
+
+impl Selection {
+    pub(super) fn query(self) -> ActivityQuery {
+        let usual = if self.by.is_some() { ActivityQuery::default().limit } else { OVERVIEW_USERS };
+        ActivityQuery { by: self.by.unwrap_or_default(), sort: self.sort, limit: self.limit.unwrap_or(usual) }
+    }
+
+    pub(super) const fn next_grouping(self) -> Option<Grouping> {
+        match self.by {
+            None => Some(Grouping::User),
+            Some(Grouping::User) => Some(Grouping::Client),
+            Some(Grouping::Client) => Some(Grouping::Mount),
+            Some(Grouping::Mount) => Some(Grouping::Bucket),
+            Some(Grouping::Bucket) => None,
+        }
+    }
+
+    pub(super) const fn next_sort(self) -> Measure {
+        match self.sort {
+            Measure::Bytes => Measure::Requests,
+            Measure::Requests => Measure::Read,
+            Measure::Read => Measure::Written,
+            Measure::Written => Measure::Bytes,
+        }
+    }
+}
 
 /// The order of the nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -75,15 +114,32 @@ pub(super) fn headline(report: &Report, throughput: Option<Throughput>) -> Line 
     vec![coloured(status::colour(health), human::word(&health)), plain(text)]
 }
 
-/// Everything below the headline: problems, clusters, nodes and their disks. Problems are wrapped to `width`
-/// characters.
-pub(super) fn body(report: &Report, order: Order, width: usize) -> Vec<Line> {
+/// One line with the request rate and the bytes in both directions.
+pub(super) fn load_line(load: &Result<Activity, String>) -> Line {
+    match load {
+        Ok(load) => vec![plain(activity::summarize(load))],
+        Err(reason) => vec![coloured(Colour::Yellow, format!("the load is unknown: {reason}"))],
+    }
+}
+
+/// An empty line, the rows of `load`, and the servers that are missing from them.
+pub(super) fn load_table(load: &Activity) -> Vec<Line> {
+    let mut rows: Vec<Line> = vec![activity::headings(load.by).into_iter().map(plain).collect()];
+    rows.extend(activity::rows(load).into_iter().map(|row| row.into_iter().map(plain).collect::<Line>()));
+    let warnings = activity::warnings(load).map(|warning| vec![coloured(Colour::Yellow, warning)]);
+    std::iter::once(Line::new()).chain(table(rows)).chain(warnings).collect()
+}
+
+/// Everything below the head: problems, the busiest users, clusters, nodes and their disks. Problems are wrapped to
+/// `width` characters.
+pub(super) fn body(report: &Report, load: Option<&Activity>, order: Order, width: usize) -> Vec<Line> {
     let mut lines = Vec::new();
     for problem in report.assess().1 {
         let wrapped = wrap(&problem, width.saturating_sub(4));
         let marks = std::iter::once("  - ").chain(std::iter::repeat("    "));
         lines.extend(wrapped.into_iter().zip(marks).map(|(text, mark)| vec![plain(format!("{mark}{text}"))]));
     }
+    lines.extend(load.into_iter().flat_map(load_table));
     let sees_load = status::has_admin_details(report);
     lines.push(Line::new());
     lines.extend(table(cluster_table(report, sees_load)));
