@@ -18,7 +18,7 @@ spec:
             / (sum by (namespace, cluster) (rate(dbfs_requests_total[5m])) > 0)
         # Excludes long-polling calls.
         - record: cluster_le:dbfs_request_seconds_bucket:rate5m
-          expr: sum by (namespace, cluster, le) (rate(dbfs_request_seconds_bucket{call!~"BatchSeal|ClusterMetadata|GetOutcome|GetUpload|PollCopies|PollDelegations|PollFolds|ReadShard|ReadSnapshot|Seal|Watch"}[5m]))
+          expr: sum by (namespace, cluster, le) (rate(dbfs_request_seconds_bucket{call!~"BatchSeal|ClusterMetadata|GetLoad|GetOutcome|GetUpload|PollCopies|PollDelegations|PollFolds|ReadShard|ReadSnapshot|Seal|Watch"}[5m]))
         # Bytes by plane (control: gRPC; data: chunks) and direction, as each process sees them.
         - record: node:dbfs_bytes:rate5m
           expr: |
@@ -37,13 +37,13 @@ spec:
           expr: |
             sum by (namespace, cluster, outcome) (rate(dbfs_requests_total{
               call!~".*Heartbeat|Poll.*|AppendAudit|BeginMoves|CheckIn|ClusterMetadata|GetTicketRules|GetTierRules|Hello",
-              call!~"FindPulled|LeaseCopies|Publish|PullChunk|ReadFold|Register|ReportInventory"}[5m]))
+              call!~"FindPulled|LeaseCopies|Publish|PullChunk|ReadFold|ReadMeter|Register|ReportInventory"}[5m]))
         - record: cluster_le:dbfs_client_request_seconds_bucket:rate5m
           expr: |
             sum by (namespace, cluster, le) (rate(dbfs_request_seconds_bucket{
               call!~".*Heartbeat|Poll.*|AppendAudit|BeginMoves|CheckIn|ClusterMetadata|GetTicketRules|GetTierRules|Hello",
-              call!~"FindPulled|LeaseCopies|Publish|PullChunk|ReadFold|Register|ReportInventory",
-              call!~"BatchSeal|GetOutcome|GetUpload|ReadShard|ReadSnapshot|Seal|Watch"}[5m]))
+              call!~"FindPulled|LeaseCopies|Publish|PullChunk|ReadFold|ReadMeter|Register|ReportInventory",
+              call!~"BatchSeal|GetLoad|GetOutcome|GetUpload|ReadShard|ReadSnapshot|Seal|Watch"}[5m]))
         # 1 if the group has a leader, otherwise 0. A group in which no member responds is remembered for an hour, and a
         # cluster also while the supernodes miss it.
         - record: cluster:dbfs_raft_leads:max

@@ -48,6 +48,12 @@ pub struct HandOverUserRequest {
     #[prost(bool, tag = "3")]
     pub dry_run: bool,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetUserDefaultsRequest {
+    /// Absent: no limit.
+    #[prost(uint64, optional, tag = "1")]
+    pub quota_bytes: ::core::option::Option<u64>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeMembersRequest {
     #[prost(string, tag = "1")]
@@ -178,6 +184,10 @@ pub struct ExplainReply {
     /// The access key that limits the rights, if any.
     #[prost(message, optional, tag = "7")]
     pub key: ::core::option::Option<AccessKey>,
+    /// The group that owns the bucket, if the user is a member. The first of `grants` then stands for that membership,
+    /// so that clients of release 0.4.0 can name a rule.
+    #[prost(string, tag = "410")]
+    pub owning_group: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AccessKey {
@@ -603,6 +613,7 @@ crate::control::unary_service! {
     delete_bucket "/dbfs.access.v1.Access/DeleteBucket" (crate::access::v1::DeleteBucketRequest) -> crate::access::v1::Changed, is_idempotent: false;
     remove_user "/dbfs.access.v1.Access/RemoveUser" (crate::access::v1::RemoveUserRequest) -> crate::access::v1::Changed, is_idempotent: false;
     hand_over_user "/dbfs.access.v1.Access/HandOverUser" (crate::access::v1::HandOverUserRequest) -> crate::access::v1::Changed, is_idempotent: false;
+    set_user_defaults "/dbfs.access.v1.Access/SetUserDefaults" (crate::access::v1::SetUserDefaultsRequest) -> crate::access::v1::Changed, is_idempotent: false;
     create_group "/dbfs.access.v1.Access/CreateGroup" (crate::access::v1::CreateGroupRequest) -> crate::access::v1::Changed, is_idempotent: false;
     delete_group "/dbfs.access.v1.Access/DeleteGroup" (crate::access::v1::DeleteGroupRequest) -> crate::access::v1::Changed, is_idempotent: false;
     change_members "/dbfs.access.v1.Access/ChangeMembers" (crate::access::v1::ChangeMembersRequest) -> crate::access::v1::Changed, is_idempotent: false;

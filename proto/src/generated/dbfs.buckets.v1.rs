@@ -3,7 +3,7 @@
 /// The settings of a bucket. In a request, an absent setting stays unchanged, or gets its default in a new bucket.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BucketConfig {
-    /// The bucket's content counts against this user's quota. Default: the caller.
+    /// The bucket's content counts against this user's quota, or `group:NAME` owns it. Default: the caller.
     #[prost(string, optional, tag = "1")]
     pub owner: ::core::option::Option<::prost::alloc::string::String>,
     /// The bucket's own quota. Withheld together with `Bucket.usage`.
@@ -116,7 +116,7 @@ pub struct Bucket {
     pub name: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]
     pub config: ::core::option::Option<BucketConfig>,
-    /// Withheld if the caller uses the bucket through a grant or an access key.
+    /// Only for administrators, the owner and the members of an owning group. Withheld from their access keys.
     #[prost(message, optional, tag = "3")]
     pub usage: ::core::option::Option<Usage>,
     /// The number of snapshots; 0 unless the caller may list the whole bucket.

@@ -373,9 +373,11 @@ pub struct CreateUserRequest {
     pub password: ::prost::alloc::string::String,
     #[prost(enumeration = "UserRole", tag = "3")]
     pub role: i32,
-    /// As in User.
+    /// Absent: the default quota, unless `unlimited` is set.
     #[prost(uint64, optional, tag = "4")]
     pub quota_bytes: ::core::option::Option<u64>,
+    #[prost(bool, tag = "410")]
+    pub unlimited: bool,
     /// Instead of `password`: the hash that another installation has stored, as a PHC string.
     #[prost(string, tag = "80")]
     pub password_hash: ::prost::alloc::string::String,
@@ -384,6 +386,9 @@ pub struct CreateUserRequest {
 pub struct ListUsersRequest {
     #[prost(string, tag = "1")]
     pub page_token: ::prost::alloc::string::String,
+    /// Admin: returns the default quota instead of users.
+    #[prost(bool, tag = "410")]
+    pub defaults: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListUsersReply {
@@ -393,6 +398,9 @@ pub struct ListUsersReply {
     /// Empty on the last page. Release 0.4.0 has only the first page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
+    /// Only for a request with `defaults`. Absent: no limit.
+    #[prost(uint64, optional, tag = "410")]
+    pub default_quota_bytes: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetPasswordRequest {
@@ -890,12 +898,29 @@ pub struct SearchRequest {
     /// Splits `pattern` at white space. Every word must match, in any order.
     #[prost(bool, tag = "9")]
     pub words: bool,
-    /// Also finds directories, unless a size is given.
+    /// Also finds directories, unless a size, an owner or a Unix user is given.
     #[prost(bool, tag = "10")]
     pub directories: bool,
     /// As in ListRequest.
     #[prost(bool, tag = "11")]
     pub details: bool,
+    /// Supernodes of 0.4.0 ignore the remaining fields. Their reply has no `progress`, and the caller must then filter it.
+    /// Stored before this time, wall clock.
+    #[prost(uint64, optional, tag = "420")]
+    pub older_wall_millis: ::core::option::Option<u64>,
+    /// The modification time in the metadata, or else the time of storing, is this one or later. Wall clock.
+    #[prost(int64, optional, tag = "421")]
+    pub mtime_after_millis: ::core::option::Option<i64>,
+    /// That time is earlier than this one.
+    #[prost(int64, optional, tag = "422")]
+    pub mtime_before_millis: ::core::option::Option<i64>,
+    /// Files with this `Entry.owner`: the name of a user, or `(removed)`. An unknown name is E_USER_NOT_FOUND for a caller
+    /// who has the manage right anywhere, and matches nothing for others. A share link may not ask for an owner.
+    #[prost(string, optional, tag = "423")]
+    pub owner: ::core::option::Option<::prost::alloc::string::String>,
+    /// Files whose metadata `posix.uid` is this id, and is not implied.
+    #[prost(uint32, optional, tag = "424")]
+    pub unix_uid: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SearchReply {
@@ -903,6 +928,68 @@ pub struct SearchReply {
     pub entries: ::prost::alloc::vec::Vec<Entry>,
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
+    /// Always present, except from supernodes of 0.4.0.
+    #[prost(message, optional, tag = "420")]
+    pub progress: ::core::option::Option<ScanProgress>,
+}
+/// The share of one page in a scan of a tree.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScanProgress {
+    /// The files that this page has examined.
+    #[prost(uint64, tag = "1")]
+    pub scanned_files: u64,
+    /// An estimate of the files that all pages examine. Absent on the last page, and if there is no estimate.
+    #[prost(uint64, optional, tag = "2")]
+    pub total_files: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SumTreeRequest {
+    /// A file, a directory, a bucket, or "/".
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub page_token: ::prost::alloc::string::String,
+}
+/// The sums of one part of the tree. The caller adds up the pages.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SumTreeReply {
+    /// Each file is in one of these sums. Empty for a share link.
+    #[prost(message, repeated, tag = "1")]
+    pub owners: ::prost::alloc::vec::Vec<OwnerSum>,
+    /// All bands, youngest first. Each file is in one of them too.
+    #[prost(message, repeated, tag = "2")]
+    pub ages: ::prost::alloc::vec::Vec<AgeSum>,
+    #[prost(string, tag = "3")]
+    pub next_page_token: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "4")]
+    pub progress: ::core::option::Option<ScanProgress>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OwnerSum {
+    /// As in SearchRequest.
+    #[prost(string, tag = "1")]
+    pub owner: ::prost::alloc::string::String,
+    /// As in SearchRequest. Absent: the owner's files that have no Unix user.
+    #[prost(uint32, optional, tag = "2")]
+    pub unix_uid: ::core::option::Option<u32>,
+    #[prost(uint64, tag = "3")]
+    pub files: u64,
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
+}
+/// The files whose modification time is more than `min_days` and at most `max_days` before the supernode's wall clock.
+/// The first band also has those of the future.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AgeSum {
+    #[prost(uint32, tag = "1")]
+    pub min_days: u32,
+    /// Absent in the last band.
+    #[prost(uint32, optional, tag = "2")]
+    pub max_days: ::core::option::Option<u32>,
+    #[prost(uint64, tag = "3")]
+    pub files: u64,
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MakeDirectoryRequest {
@@ -1115,6 +1202,16 @@ pub struct QuorumDependency {
     /// The number of voters in it.
     #[prost(uint32, tag = "3")]
     pub voters: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BucketTrash {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    /// A user, or `group:NAME`.
+    #[prost(string, tag = "2")]
+    pub owner: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub trash_bytes: u64,
 }
 /// Writes to a bucket that were recently refused for lack of room, by writers who may not purge all of its trash.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1901,7 +1998,7 @@ pub struct ClusterSpace {
 ///
 /// For a caller who is not an administrator, the room and the capacity are rounded down, and the parts cover only the
 /// content of the caller's buckets.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SpaceStatus {
     /// The size of the new files that fit now, with the default replication factor.
     #[prost(uint64, tag = "1")]
@@ -1920,6 +2017,9 @@ pub struct SpaceStatus {
     pub history_bytes: u64,
     #[prost(uint64, tag = "7")]
     pub trash_bytes: u64,
+    /// The buckets with the most trash, largest first. Only for administrators.
+    #[prost(message, repeated, tag = "410")]
+    pub largest_trash: ::prost::alloc::vec::Vec<BucketTrash>,
     #[prost(uint64, tag = "8")]
     pub snapshot_bytes: u64,
     /// The parts of unfinished multipart uploads.
@@ -2373,6 +2473,7 @@ crate::control::unary_service! {
     stat "/dbfs.names.v1.Names/Stat" (crate::names::v1::StatRequest) -> crate::names::v1::Entry, is_idempotent: true;
     list "/dbfs.names.v1.Names/List" (crate::names::v1::ListRequest) -> crate::names::v1::ListReply, is_idempotent: true;
     search "/dbfs.names.v1.Names/Search" (crate::names::v1::SearchRequest) -> crate::names::v1::SearchReply, is_idempotent: true;
+    sum_tree "/dbfs.names.v1.Names/SumTree" (crate::names::v1::SumTreeRequest) -> crate::names::v1::SumTreeReply, is_idempotent: true;
     make_directory "/dbfs.names.v1.Names/MakeDirectory" (crate::names::v1::MakeDirectoryRequest) -> crate::names::v1::Entry, is_idempotent: false;
     rename "/dbfs.names.v1.Names/Rename" (crate::names::v1::RenameRequest) -> crate::names::v1::Entry, is_idempotent: false;
     delete "/dbfs.names.v1.Names/Delete" (crate::names::v1::DeleteRequest) -> crate::names::v1::DeleteReply, is_idempotent: false;

@@ -366,7 +366,7 @@ pub struct SsoLogin {
     pub issuer: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub subject: ::prost::alloc::string::String,
-    /// The preferred name and the quota of a new user.
+    /// The preferred name and the quota of a new user. Without a quota, the user gets the default one.
     #[prost(string, tag = "3")]
     pub name: ::prost::alloc::string::String,
     #[prost(uint64, optional, tag = "4")]
@@ -980,7 +980,7 @@ pub struct ChangeAccess {
     pub wall_millis: u64,
     #[prost(
         oneof = "change_access::Change",
-        tags = "10, 11, 12, 13, 460, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 130, 231, 232, 233, 234"
+        tags = "10, 11, 12, 13, 460, 14, 15, 16, 410, 17, 18, 19, 20, 21, 22, 23, 24, 25, 130, 231, 232, 233, 234"
     )]
     pub change: ::core::option::Option<change_access::Change>,
 }
@@ -1005,6 +1005,8 @@ pub mod change_access {
         DeleteGroup(::prost::alloc::string::String),
         #[prost(message, tag = "16")]
         Members(super::ChangeMembers),
+        #[prost(message, tag = "410")]
+        UserDefaults(super::UserDefaults),
         #[prost(message, tag = "17")]
         Grant(super::ChangeGrant),
         #[prost(message, tag = "18")]
@@ -1148,6 +1150,11 @@ pub struct HandOverUser {
     pub name: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub heir: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UserDefaults {
+    #[prost(uint64, optional, tag = "1")]
+    pub quota_bytes: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeMembers {

@@ -32,6 +32,9 @@ pub struct Body {
     /// since then. Absent in login tokens, in the tickets of servers, and from supernodes of 0.4.0.
     #[prost(uint64, optional, tag = "11")]
     pub names_epoch: ::core::option::Option<u64>,
+    /// The account of the load that the ticket causes at nodes. Absent like `names_epoch`.
+    #[prost(message, optional, tag = "430")]
+    pub load_key: ::core::option::Option<super::super::load::v1::LoadKey>,
     #[prost(oneof = "body::Purpose", tags = "4, 5, 6, 9, 10")]
     pub purpose: ::core::option::Option<body::Purpose>,
 }

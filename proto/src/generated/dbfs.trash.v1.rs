@@ -34,6 +34,9 @@ pub struct Item {
     pub version: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "5")]
     pub size: ::core::option::Option<u64>,
+    /// The owner of a file, as in its entry. Empty if that user was removed.
+    #[prost(string, tag = "410")]
+    pub owner: ::prost::alloc::string::String,
     #[prost(uint64, tag = "6")]
     pub trashed_ago_millis: u64,
     /// Time remaining until the item is released.

@@ -82,7 +82,6 @@ fn heir_of_an_heir_is_one_lookup_away() {
     ok(hand_over(&mut group, "bob", "ada"));
     assert_eq!(owner(&group, "/root/cho"), "ada");
     assert_eq!(ids.map(|id| heirs::owner(&group.tables, id).unwrap()), [ids[0]; 3]);
-    assert_eq!(heirs::writers(&group.tables, ids[0]).unwrap(), ids);
 }
 
 #[test]

@@ -28,13 +28,6 @@ pub(crate) fn owner(tables: &Connection, writer: UserId) -> rusqlite::Result<Use
     Ok(TABLES.first(tables, "SELECT heir_id FROM heirs WHERE user_id = ?1", [sql(writer)])?.unwrap_or(writer))
 }
 
-/// `owner`, and all users whose heir she is.
-pub(crate) fn writers(tables: &Connection, owner: UserId) -> rusqlite::Result<Vec<UserId>> {
-    let query = "SELECT user_id FROM heirs WHERE heir_id = ?1 AND user_id != ?1 ORDER BY user_id";
-    let removed: Vec<UserId> = TABLES.all(tables, query, [sql(owner)])?;
-    Ok(std::iter::once(owner).chain(removed).collect())
-}
-
 /// The name of the [`owner`]; `None` if that user was removed.
 pub(crate) fn owner_name(tables: &Connection, writer: UserId) -> rusqlite::Result<Option<String>> {
     Ok(user::by_id(tables, owner(tables, writer)?)?.map(|user| user.name))
