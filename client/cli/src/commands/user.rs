@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::commands::bucket::row::describe_breakdown;
 use crate::commands::quota::Quota;
-use crate::commands::{user_relink, user_remove};
+use crate::commands::{preflight, user_relink, user_remove};
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::output::human;

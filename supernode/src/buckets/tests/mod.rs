@@ -3,5 +3,5 @@
 mod buckets;
 mod config;
 pub(crate) mod group_owners;
-mod places;
+pub(crate) mod places;
 pub(crate) mod restrictions;
