@@ -37,6 +37,7 @@ impl wire::access_server::Access for Access {
         delete_bucket(wire::DeleteBucketRequest) -> wire::Changed;
         remove_user(wire::RemoveUserRequest) -> wire::Changed;
         hand_over_user(wire::HandOverUserRequest) -> wire::Changed;
+        set_user_defaults(wire::SetUserDefaultsRequest) -> wire::Changed;
         create_group(wire::CreateGroupRequest) -> wire::Changed;
         delete_group(wire::DeleteGroupRequest) -> wire::Changed;
         change_members(wire::ChangeMembersRequest) -> wire::Changed;
