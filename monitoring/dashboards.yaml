@@ -846,6 +846,13 @@
           unit: short
           queries:
             users: max(dbfs_users_near_quota{@})
+        - title: Directories above 90 % of their quota
+          type: stat
+          description: >-
+            Writes to them fail at 100 %. Find them with `dbfs quota list`, and raise their quota or delete files.
+          unit: short
+          queries:
+            directories: max(dbfs_directories_near_quota{@})
         - title: Files
           type: stat
           description: Files in all buckets, without the trash. The supernodes' metadata grows with this number.

@@ -31,6 +31,13 @@ impl v1::Place {
     }
 }
 
+impl v1::Upload {
+    /// The size of the largest file that all quotas allow. `None` means no limit.
+    pub fn file_size_max(&self) -> Option<u64> {
+        self.size_max.into_iter().chain(self.directory_size_max).min()
+    }
+}
+
 /// A user as authenticated by one login. Tickets and grants carry a principal, so that they can be revoked when the
 /// login ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -50,6 +50,7 @@ mod load;
 mod losses;
 mod mounts;
 mod objects;
+mod quotas;
 mod replication;
 mod search;
 mod sites;

@@ -148,6 +148,7 @@ fn set_census_metrics(metrics: &CensusMetrics, census: &UsageStats) {
     }
     metrics.users.set([], census.users as f64);
     metrics.near_quota.set([], census.users_near_quota as f64);
+    metrics.directories_near_quota.set([], census.directories_near_quota as f64);
     metrics.buckets.set([], census.access.buckets as f64);
     metrics.groups.set([], census.access.groups as f64);
     metrics.grants.set([], census.access.grants as f64);

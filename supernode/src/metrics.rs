@@ -171,6 +171,8 @@ server::metrics! {
         restores: ReadGauge = "dbfs_snapshot_restores_unfinished",
         /// Users who have used more than 90 % of their quota.
         near_quota: ReadGauge = "dbfs_users_near_quota",
+        /// Directories that have used more than 90 % of their quota for bytes or files. A bucket counts by its files.
+        directories_near_quota: ReadGauge = "dbfs_directories_near_quota",
         /// Bytes stored by a user. Only the 20 largest users are shown.
         used: ReadGauge = "dbfs_user_used_bytes" ["user"],
         /// The quota of a user who has one. Only the 20 largest users are shown.

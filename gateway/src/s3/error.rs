@@ -153,7 +153,7 @@ impl From<Problem> for Error {
             (ErrorCode::Metadata, _) => Code::MetadataTooLarge,
             (ErrorCode::BodyIncomplete, _) => Code::IncompleteBody,
             (ErrorCode::RequestTimeout, _) => Code::RequestTimeout,
-            (ErrorCode::Quota | ErrorCode::TooManyEntries, _) => Code::QuotaExceeded,
+            (ErrorCode::Quota | ErrorCode::OverReservation | ErrorCode::TooManyEntries, _) => Code::QuotaExceeded,
             (_, StatusCode::INSUFFICIENT_STORAGE) => Code::InsufficientStorage,
             (_, StatusCode::UNAUTHORIZED) => Code::InvalidAccessKeyId,
             (_, StatusCode::FORBIDDEN) => Code::AccessDenied,

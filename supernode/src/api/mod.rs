@@ -419,6 +419,11 @@ calls! { Buckets in buckets {
         needs LATEST for "these settings of a bucket"
             if |request| catalog::level_of(request.config.as_ref()) > levels::PREVIOUS_LEVEL
                 || request.config.as_ref().is_some_and(|config| owning_group(config.owner()).is_some());
+    set_path_quota(SetPathQuotaRequest) = quotas::api::set in changes on path,
+        audit "quota.set", public_read No, secrets [], retry replayed unless dry_run,
+        needs DIRECTORY_QUOTAS for "quotas of paths";
+    list_path_quotas(ListPathQuotasRequest) = quotas::api::list in clients on path,
+        audit "quota.list", public_read No, secrets [];
     list_snapshots(ListSnapshotsRequest) = snapshots::api::list in clients on bucket,
         audit "snapshot.list", public_read No, secrets [];
     change_snapshot(ChangeSnapshotRequest) = snapshots::api::change in changes on bucket,

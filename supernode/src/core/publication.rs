@@ -7,7 +7,6 @@ use common::ids::VersionId;
 use proto::error::ErrorCode;
 use proto::rights::Rights;
 
-use crate::core::quota::Quota;
 use crate::core::refusal::Refusal;
 
 /// The client's precondition on the path, checked at publication.
@@ -46,10 +45,6 @@ pub(crate) struct Publication<'a> {
     pub(crate) path: &'a str,
     pub(crate) target: Target,
     pub(crate) condition: Condition,
-    /// Size of the new version. The check that runs when the upload is opened uses the expected size.
-    pub(crate) size_bytes: u64,
-    /// Quota of the bucket's owner, excluding this upload's own reservation.
-    pub(crate) quota: Quota,
 }
 
 /// Checks whether the version may be published. Returns the version that it replaces, if there is one.
@@ -62,7 +57,6 @@ pub(crate) fn check_publication(publication: &Publication<'_>) -> Result<Option<
         Target::BelowFile(file) => return Err(Refusal::not_a_directory(file)),
     };
     check_condition(publication.path, publication.condition, current)?;
-    publication.quota.admit(publication.size_bytes)?;
     Ok(current)
 }
 
@@ -104,7 +98,7 @@ mod tests {
     use super::*;
 
     fn publication(target: Target, condition: Condition) -> Publication<'static> {
-        Publication { path: "/me/x", target, condition, size_bytes: 10, quota: Quota::new(None, 0, 0) }
+        Publication { path: "/me/x", target, condition }
     }
 
     fn code(publication: &Publication<'_>) -> String {
@@ -128,14 +122,5 @@ mod tests {
         assert_eq!(code(&publication(Target::Directory, absent)), "E_IS_A_DIRECTORY");
         let below = Target::BelowFile("/me".to_owned());
         assert_eq!(code(&publication(below, absent)), "E_NOT_A_DIRECTORY");
-    }
-
-    #[test]
-    fn publication_beyond_the_quota_is_refused() {
-        let mut full = publication(Target::Nothing, Condition::default());
-        full.quota = Quota::new(Some(15), 4, 2);
-        assert_eq!(code(&full), "E_QUOTA");
-        full.quota = Quota::new(Some(16), 4, 2);
-        assert_eq!(code(&full), "None");
     }
 }

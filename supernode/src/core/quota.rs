@@ -7,6 +7,7 @@ use common::error::Kind;
 use common::units::ByteCount;
 use proto::error::ErrorCode;
 
+use crate::core::headroom::Headroom;
 use crate::core::refusal::Refusal;
 
 /// Names the trash in a refusal. The text is the same whether there is such trash or not (P9).
@@ -108,6 +109,11 @@ impl Quota {
         self.limit.is_some()
     }
 
+    /// `None` without a limit, and below level `TRASH_RULES`.
+    pub(crate) fn scope(self) -> Option<Scope> {
+        self.breakdown.map(|(scope, _)| scope)
+    }
+
     /// Hides the usage in errors and tickets.
     pub(crate) const fn hide_usage(self) -> Self {
         Self { concealed: true, ..self }
@@ -183,28 +189,42 @@ impl Quota {
         }
     }
 
-    /// The refusal of `size` bytes, which says what holds the space. The breakdown is part of the message, because a
-    /// refused publication has no hint.
+    /// The refusal of `size` bytes below level `DIRECTORY_QUOTAS`, and for writes without a writer's path.
     fn explain(self, size: u64, limit: u64, room: u64) -> Refusal {
         let [size, limit, room] = [size, limit, room].map(ByteCount::new);
-        let Some((scope, usage)) = self.breakdown.filter(|_| !self.concealed) else {
-            let trash = if self.may_purge { "strict trash" } else { TRASH_WITHOUT_RIGHT };
-            let message = format!(
-                "cannot store {size}: the quota would be exceeded; it counts files, earlier versions, unfinished \
-                 uploads and {trash}"
-            );
+        let shortage = format!("{size} do not fit: {room} of the quota of {limit} are left");
+        self.refuse_with_breakdown(&shortage).unwrap_or_else(|| {
+            let message = format!("cannot store {size}: the quota would be exceeded; {}", self.counted());
             let hint = "ask the bucket's owner to free space; `dbfs bucket list` shows them what holds it";
-            return Refusal::new(Kind::Full, ErrorCode::Quota, message).hint(hint);
-        };
-        let held = usage.describe();
+            Refusal::new(Kind::Full, ErrorCode::Quota, message).hint(hint)
+        })
+    }
+
+    /// The refusal of `size` bytes for a logged-in writer, to whom this quota leaves `headroom`.
+    pub(crate) fn refuse(self, size: u64, headroom: &Headroom) -> Refusal {
+        let shortage = headroom.describe(size);
+        self.refuse_with_breakdown(&shortage).unwrap_or_else(|| {
+            let hint = "delete files, or ask the bucket's owner to free space or to get a larger quota";
+            Refusal::new(Kind::Full, ErrorCode::Quota, format!("{shortage}; {}", self.counted())).hint(hint)
+        })
+    }
+
+    /// Says what holds the space, unless the usage is hidden. The breakdown is part of the message, because a refused
+    /// publication has no hint.
+    fn refuse_with_breakdown(self, shortage: &str) -> Option<Refusal> {
+        let (scope, usage) = self.breakdown.filter(|_| !self.concealed)?;
         let subject = match scope {
             Scope::Bucket => "the bucket holds",
             Scope::Owner => "the owner's buckets hold",
         };
-        let reserved = self.reservation_note();
-        let message = format!("{size} do not fit: {room} of the quota of {limit} are left; {subject} {held}{reserved}");
+        let message = format!("{shortage}; {subject} {}{}", usage.describe(), self.reservation_note());
         let remedies: Vec<_> = usage.remedies().chain(["ask an administrator for a larger quota"]).collect();
-        Refusal::new(Kind::Full, ErrorCode::Quota, message).hint(remedies.join(", or "))
+        Some(Refusal::new(Kind::Full, ErrorCode::Quota, message).hint(remedies.join(", or ")))
+    }
+
+    fn counted(self) -> String {
+        let trash = if self.may_purge { "strict trash" } else { TRASH_WITHOUT_RIGHT };
+        format!("it counts files, earlier versions, unfinished uploads and {trash}")
     }
 }
 
@@ -223,5 +243,11 @@ mod tests {
         assert!(nothing.admit(0).is_ok());
         assert_eq!(nothing.admit(1).map_err(|r| r.kind()), Err(Kind::Full));
         assert_eq!(Quota::new(Some(10), 9, 1).admit(1).map_err(|r| r.kind()), Err(Kind::Full));
+    }
+
+    #[test]
+    fn publication_beyond_the_quota_is_refused() {
+        assert_eq!(Quota::new(Some(15), 4, 2).admit(10).map_err(|r| r.error_code()), Err(ErrorCode::Quota));
+        assert!(Quota::new(Some(16), 4, 2).admit(10).is_ok());
     }
 }

@@ -161,6 +161,7 @@ pub(crate) fn of(body: &Body) -> &dyn LogCommand {
         Body::Logout(it) => it,
         Body::SetBucket(it) => it,
         Body::ConfigureBucket(it) => it,
+        Body::SetPathQuota(it) => it,
         Body::OpenUpload(it) => it,
         Body::AbortUpload(it) => it,
         Body::SaveProgress(it) => it,

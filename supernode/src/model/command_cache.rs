@@ -44,6 +44,8 @@ pub(super) struct Buckets {
     pub(super) policies: BTreeMap<BucketId, ClusterPolicy>,
     pub(super) has_snapshots: BTreeMap<BucketId, bool>,
     pub(super) has_entry_grants: BTreeMap<BucketId, bool>,
+    /// See `quotas/table.rs`, which removes the entry when it adds a quota.
+    pub(super) limited_directories: BTreeMap<BucketId, Vec<DirectoryId>>,
 }
 
 raft_server::row! {

@@ -53,6 +53,8 @@ pub(crate) const GROUP_OWNERS: FeatureLevel = LEVEL_22;
 pub(crate) const USER_DEFAULTS: FeatureLevel = LEVEL_22;
 /// An upload link stores a file under another name if its own is taken (P9).
 pub(crate) const FREE_NAMES: FeatureLevel = PURGE_RULES;
+/// A directory can have a quota, and a refusal tells a logged-in writer the room and whose limit it is.
+pub(crate) const DIRECTORY_QUOTAS: FeatureLevel = LEVEL_22;
 /// A mount learns that content has become lost, even if it trusts its cache (P14).
 pub(crate) const ANNOUNCED_LOSSES: FeatureLevel = PURGE_RULES;
 /// The access keys for a bucket never open a later bucket of that name (P9).

@@ -27,6 +27,7 @@ pub(crate) mod levels;
 pub(crate) mod mounts;
 pub(crate) mod names;
 pub(crate) mod patches;
+pub(crate) mod quotas;
 pub(crate) mod requests;
 pub(crate) mod safeguard;
 pub(crate) mod schema;

@@ -13,13 +13,13 @@ use crate::model::access::{group, public, rules, share};
 use crate::model::audit::audit_log;
 use crate::model::changes::feed;
 use crate::model::clusters::holders::Holdings;
-use crate::model::counter;
 use crate::model::error::ApplyError;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::names::{below, subtree_totals};
 use crate::model::patches::chain;
 use crate::model::uploads::session::open_count;
 use crate::model::versions::version;
+use crate::model::{counter, quotas};
 
 /// Open uploads are counted up to this number.
 pub(crate) const UPLOADS_COUNTED_MAX: u64 = 100_000;
@@ -59,6 +59,7 @@ pub(crate) struct UsageStats {
     pub(crate) users: u64,
     /// Users who have used more than 90 % of their quota.
     pub(crate) users_near_quota: u64,
+    pub(crate) directories_near_quota: u64,
     /// The users who store most.
     pub(crate) largest: Vec<User>,
     pub(crate) access: AccessTotals,
@@ -102,6 +103,7 @@ pub(crate) fn usage_stats(connection: &Connection) -> rusqlite::Result<UsageStat
         uploads_open: open_count(connection, UPLOADS_COUNTED_MAX)?,
         users: row::one(connection, "SELECT count(*) FROM users WHERE name NOT GLOB 'group:*'", [])?,
         users_near_quota: row::one(connection, near_quota, [])?,
+        directories_near_quota: quotas::table::count_nearly_full(connection)?,
         largest: user::largest(connection, LARGEST_USERS)?,
         access: access_totals(connection)?,
         patches: chain::status(connection)?,

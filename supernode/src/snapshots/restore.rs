@@ -17,6 +17,7 @@ use raft_server::row::{self, Encoded, TableRow, sql, unreadable};
 use rusqlite::Connection;
 
 use super::compare::{Comparison, Pair, Visitor, entry_at};
+use crate::core::directory_quota::Amount;
 use crate::core::node::Content;
 use crate::core::refusal::Refusal;
 use crate::core::tense::Series;
@@ -36,6 +37,7 @@ use crate::model::snapshots::view::Named;
 use crate::model::versions::version::{self, Version};
 use crate::model::versions::{extents, loss};
 use crate::model::write::author::{Address, Author};
+use crate::model::write::directory_room::FormerPlace;
 use crate::model::write::editor::{Editor, Exemption};
 use crate::model::write::entry_grants::Restored;
 use crate::model::write::writer::{Timing, Writer};
@@ -111,8 +113,16 @@ pub(super) fn begin(
             // That file gets an alias.
             author.authorize(Address::Path(&parse_path(&file)?), Rights::WRITE)?;
         }
+        PathLookup::Directory(id) if to == original && content.version().is_some() => {
+            target.check_not_pinned(id, &to)?
+        }
         _ if to == original => {}
         PathLookup::Nothing { .. } => {
+            let parent = asked.path.rsplit_once('/').unwrap_or_default().0;
+            let directory =
+                entry_at(at.tables, bucket, View::of(source), parent)?.and_then(|it| it.content.directory());
+            let former = FormerPlace { path: original.as_str(), directory };
+            target.check_restored(former, || amount_of(at.tables, View::of(source), content))?;
             target.check_room_for(content, totals_of(at.tables, View::of(source), content)?)?
         }
         _ => return Err(exists(to.as_str()).hint("restore it to a new path, or to its original path").into()),
@@ -141,6 +151,16 @@ fn totals_of(tables: &Connection, view: View, content: Content) -> rusqlite::Res
             longest: it.longest_below,
             deepest: it.deepest_below,
         }),
+    }
+}
+
+fn amount_of(tables: &Connection, view: View, content: Content) -> rusqlite::Result<Amount> {
+    match content {
+        Content::Version(id) => Ok(Amount::file(version::referenced(tables, id)?.size_bytes)),
+        Content::Directory(id) => {
+            let saved = view.directory(tables, id)?;
+            Ok(Amount { bytes: saved.bytes_below, files: saved.files_below.saturating_sub(saved.markers_below) })
+        }
     }
 }
 

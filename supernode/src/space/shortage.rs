@@ -26,6 +26,7 @@ use crate::model::access::{rules, user};
 use crate::model::buckets::{bucket, owner, usage};
 use crate::model::clusters::allowed::AllowedClusters;
 use crate::model::error::ApplyError;
+use crate::model::quotas;
 use crate::model::trash::purger::Scope;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -60,8 +61,10 @@ pub(crate) async fn refuse_upload(
         let permit = rules::authorize(tables, caller, &path, Rights::WRITE)?;
         let of_bucket = bucket::details(tables, permit.bucket.id)?.and_then(|it| it.quota_bytes);
         let of_owner = user::by_id(tables, permit.bucket.owner)?.and_then(|it| it.quota_bytes);
+        let of_directories = quotas::room::quotas_at(tables, &permit.bucket, &path)?;
+        let mut limits = of_directories.iter().filter_map(|it| it.limits.bytes).chain(of_bucket).chain(of_owner);
         // A write that its quota would refuse must purge nothing.
-        if of_bucket.into_iter().chain(of_owner).any(|limit| size_hint.is_some_and(|size| size > limit)) {
+        if limits.any(|limit| size_hint.is_some_and(|size| size > limit)) {
             return Ok(None);
         }
         let scope = Scope::of_writer(tables, caller, &permit.bucket, &path)?;

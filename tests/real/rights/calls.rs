@@ -142,6 +142,15 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
                 let request = buckets::DiffSnapshotsRequest { bucket, from: "kept".to_owned(), ..Default::default() };
                 return ask!(BucketsClient.diff_snapshots(request));
             }
+            "ListPathQuotas" => {
+                let request = buckets::ListPathQuotasRequest { path: "/".to_owned(), ..Default::default() };
+                return ask!(BucketsClient.list_path_quotas(request));
+            }
+            "SetPathQuota" | "SetPathQuota for a bucket" => {
+                // The first path is a file, and the second request changes no limit.
+                let path = if method == "SetPathQuota" { "/owner/file" } else { "/owner" }.to_owned();
+                return ask!(BucketsClient.set_path_quota(buckets::SetPathQuotaRequest { path, ..Default::default() }));
+            }
             "ConfigureBucket for snapshots" => config.snapshots = Some(Default::default()),
             "ConfigureBucket for the change feed" => config.changes = Some(true),
             "ListBucketConfigs" => return ask!(BucketsClient.list_bucket_configs(Default::default())),

@@ -74,6 +74,7 @@ pub(crate) async fn plan_chunks(
             upload,
             host: &request.host,
             size_max: ticket.size_max,
+            file_size_max: ticket.file_size_max(),
             charged_to: ticket.charged_to.map_or(principal.user, UserId::new),
             copies: ticket.copies,
             copies_min: cluster.planned_copies_min(&leadership, &topology).min(ticket.copies as usize),
@@ -197,6 +198,8 @@ struct Planner<'a> {
     host: &'a str,
     /// The quota available to the upload; `None` means no limit.
     size_max: Option<u64>,
+    /// Like `size_max`, with the quotas of the directories above the file.
+    file_size_max: Option<u64>,
     /// The user whose quota is charged. All writers to a bucket share the allowance of the bucket's owner.
     charged_to: UserId,
     /// The upload's replication factor.
@@ -268,7 +271,7 @@ impl Planner<'_> {
         let asked = chunk.length_hint.map(|hint| hint.min(whole));
         let start = u64::from(chunk.index) * whole;
         let size = start + asked.unwrap_or(1);
-        match self.size_max {
+        match self.file_size_max {
             Some(size_max) if size > size_max => {
                 let refusal = SealRefusal::OverReservation { size, size_max };
                 Err(RpcError::new(refusal.kind(), refusal.code(), refusal.to_string()))

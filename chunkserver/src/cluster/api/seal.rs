@@ -139,7 +139,7 @@ async fn try_seal(
     let topology = cluster.topology.view().await?;
     let disks = topology.disks_for_seal();
     let keys = leadership.keys();
-    let size_max = ticket.size_max;
+    let size_max = ticket.file_size_max();
     let copies = ticket.copies;
     let copies_min = match open.has_single_copies && cluster.has_automatic_durability() {
         true => 1,

@@ -70,6 +70,18 @@ async fn upload_larger_than_its_ticket_allows_is_refused() {
     member.publish(with(10)).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn upload_larger_than_the_room_of_its_directory_is_refused() {
+    let member = Member::start().await;
+    let request = member.store(1, &content(10)).await;
+    let with = |size_max| {
+        member.names.set_directory_quota(size_max);
+        wire::SealRequest { ticket: member.upload_ticket(1), ..request.clone() }
+    };
+    assert_refused(member.files.clone().seal(with(9)).await, Kind::Full, "E_OVER_RESERVATION");
+    member.publish(with(10)).await;
+}
+
 /// A client tries to store as much as possible for a user whose quota has room for one chunk.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn quota_limits_planned_but_unsealed_bytes() {

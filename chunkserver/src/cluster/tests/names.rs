@@ -45,6 +45,7 @@ struct State {
     order: Option<wire::ClusterOrder>,
     /// The available quota to put on every ticket.
     size_max: Option<u64>,
+    directory_size_max: Option<u64>,
     is_grantee: bool,
     /// The replication factor to put on every ticket; `None` means two.
     copies: Option<u32>,
@@ -115,6 +116,10 @@ impl FakeNames {
         self.state.lock().size_max = Some(size_max);
     }
 
+    pub(super) fn set_directory_quota(&self, size_max: u64) {
+        self.state.lock().directory_size_max = Some(size_max);
+    }
+
     /// Ends all logins, which revokes every ticket issued so far.
     pub(super) fn end_logins(&self) {
         let mut state = self.state.lock();
@@ -150,6 +155,7 @@ impl FakeNames {
 
     pub(super) fn upload_ticket(&self, cluster: ClusterId, upload: u64, chunk_bytes: u64) -> prost::bytes::Bytes {
         let size_max = self.state.lock().size_max;
+        let directory_size_max = self.state.lock().directory_size_max;
         let copies = self.state.lock().copies.unwrap_or(2);
         let charged_to = self.state.lock().is_grantee.then_some(1);
         self.sign(Purpose::Upload(ticket::Upload {
@@ -158,6 +164,7 @@ impl FakeNames {
             cluster_id: cluster.bytes().to_vec().into(),
             chunk_bytes,
             size_max,
+            directory_size_max,
             path_hint: "/a/b".to_owned(),
             bucket: "a".to_owned(),
             copies,

@@ -60,6 +60,8 @@ impl wire::buckets_server::Buckets for Buckets {
     }
 
     refused! {
+        set_path_quota(wire::SetPathQuotaRequest) -> wire::PathQuota;
+        list_path_quotas(wire::ListPathQuotasRequest) -> wire::ListPathQuotasReply;
         list_snapshots(wire::ListSnapshotsRequest) -> wire::ListSnapshotsReply;
         change_snapshot(wire::ChangeSnapshotRequest) -> wire::ChangeSnapshotReply;
         diff_snapshots(wire::DiffSnapshotsRequest) -> wire::DiffSnapshotsReply;

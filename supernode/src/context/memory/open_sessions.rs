@@ -93,6 +93,7 @@ impl OpenSession {
             generation: self.opening.generation,
             path: self.path().to_owned(),
             size_max: self.terms.size_max,
+            directory_size_max: self.terms.directory_size_max,
             copies: self.terms.copies,
             charged_to: self.terms.charged_to.map(UserId::get),
             delegated: self.terms.delegated,

@@ -32,7 +32,7 @@ use crate::model::trash::{deadline, purge, reschedule, spare, trash_item};
 use crate::model::uploads::{lost, moves, session};
 use crate::model::versions::{content, edited, extents, multipart, version};
 use crate::model::write::entry_saves::Save;
-use crate::model::{counter, requests};
+use crate::model::{counter, quotas, requests};
 use crate::replication::tests::World;
 use crate::uploads::progress;
 
@@ -127,6 +127,8 @@ fn populated_group() -> TestGroup {
     bench.tables.execute_batch(recovery).unwrap();
     bench.tables.execute_batch("UPDATE user_defaults SET quota_bytes = 1").unwrap();
     bench.tables.execute_batch("UPDATE users SET quota_bytes = 1000000; UPDATE uploads SET if_version = 1").unwrap();
+    let limited = "INSERT INTO directory_quotas SELECT directory_id, bucket_id, 1000000, 1000000 FROM buckets LIMIT 1";
+    bench.tables.execute_batch(limited).unwrap();
     bench.tables.execute_batch("UPDATE bucket_details SET quota_bytes = 1000000").unwrap();
     bench.tables.execute_batch("UPDATE bucket_restrictions SET max_file_bytes = 1000").unwrap();
     bench
@@ -149,6 +151,7 @@ fn read_object_tables(tables: &Connection) -> rusqlite::Result<()> {
         settings::configuration(tables, one.id)?;
         usage::of_bucket(tables, &one)?;
         spare::bytes(tables, one.id)?;
+        quotas::table::limits(tables, one.directory)?;
         arrival::vacated_seconds(tables, one.id)?;
     }
     arrival::vacated_seconds_of_removed(tables, "removed")?;

@@ -130,10 +130,15 @@ impl ApplyContext<'_> {
 
     /// The command changes the settings, the owner or a quota of `bucket`.
     pub(crate) fn demand_new_rules(self, bucket: &Bucket) -> rusqlite::Result<()> {
+        self.demand_new_rules_at(&format!("/{}", bucket.name))
+    }
+
+    /// The command changes a rule for the tree at `path`. That concerns the delegations at, above and below it.
+    pub(crate) fn demand_new_rules_at(self, path: &str) -> rusqlite::Result<()> {
         if let Some(watch) = self.delegations {
             watch.conflicts.borrow_mut().is_urgent = true;
         }
-        self.demand_bucket(bucket, DelegationKind::None)
+        self.demand(path, Reach::Tree, DelegationKind::None).map(drop)
     }
 
     fn demand_bucket(self, bucket: &Bucket, tolerated: DelegationKind) -> rusqlite::Result<()> {

@@ -9,7 +9,6 @@ use rusqlite::Connection;
 
 use crate::core::bound::Bound;
 use crate::core::node::Content;
-use crate::model::command_cache;
 use crate::model::names::change_time::{self, DirectoryInode, OTHER_MOUNT};
 use crate::model::names::parent;
 use crate::model::names::subtree_totals::{self, PATH_DEPTH_MAX};
@@ -18,6 +17,7 @@ use crate::model::snapshots::saved;
 use crate::model::snapshots::snapshot::View;
 use crate::model::upgrade::old_levels;
 use crate::model::versions::version::{self, Version};
+use crate::model::{command_cache, quotas};
 
 /// What a name in a directory stands for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -170,6 +170,7 @@ impl View {
         let (created_wall_millis, Encoded(metadata)) = row::one(tables, query, [sql(id)])?;
         let times = DirectoryInode::find(tables, id)?;
         let totals = subtree_totals::of(tables, id)?;
+        let limits = quotas::table::limits(tables, id)?;
         Ok(SavedAttributes {
             metadata: Some(metadata),
             created_wall_millis,
@@ -183,6 +184,8 @@ impl View {
             longest_below: totals.longest,
             deepest_below: totals.deepest,
             markers_below: subtree_totals::markers(tables, id)?,
+            limit_bytes: limits.bytes,
+            limit_files: limits.files,
         })
     }
 

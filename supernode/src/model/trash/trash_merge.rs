@@ -17,13 +17,13 @@ use rusqlite::Connection;
 use crate::core::node::{Content, NameIn};
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
-use crate::model::levels;
 use crate::model::names::{inode, slot, tree};
 use crate::model::schema::TRASH;
 use crate::model::trash::trash_part::{self, Part};
 use crate::model::upgrade::added::AddedAt;
 use crate::model::upgrade::old_levels;
 use crate::model::versions::version;
+use crate::model::{levels, quotas};
 
 const TABLES: AddedAt = AddedAt(old_levels::TRASH_PARTS);
 
@@ -128,6 +128,10 @@ impl Merge {
             // A directory that has only inherited its attributes may be wider than the original.
             if keeps_attributes && !metadata.inherited && !metadata.entries.is_empty() {
                 tree::set_metadata(connection, original, metadata)?;
+            }
+            let limits = quotas::table::limits(connection, existing)?;
+            if !limits.is_empty() {
+                quotas::table::set(connection, tree::bucket_and_weight(connection, original)?.0, original, limits)?;
             }
             tree::remove(connection, existing)?;
         }

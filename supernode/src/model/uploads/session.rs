@@ -72,6 +72,8 @@ raft_server::row! {
 pub(crate) struct UploadTerms {
     /// The size limit in bytes; `None` for no limit.
     pub(crate) size_max: Option<u64>,
+    /// Like `size_max`, for the quotas of the directories above the file.
+    pub(crate) directory_size_max: Option<u64>,
     /// The replication factor of its chunks.
     pub(crate) copies: u32,
     /// The owner of the bucket.
@@ -112,6 +114,7 @@ impl UploadSession {
             generation: self.generation.get(),
             path: self.path.clone(),
             size_max: terms.size_max,
+            directory_size_max: terms.directory_size_max,
             copies: terms.copies,
             charged_to: terms.charged_to.map(UserId::get),
             delegated: terms.delegated,

@@ -62,6 +62,14 @@ impl Multipart {
         row::execute(tables, statement, (sql(self.id), sql(now)))
     }
 
+    /// The total size of the uploaded parts, apart from the part `number`.
+    pub(crate) fn bytes_without_part(&self, tables: &Connection, number: u32) -> rusqlite::Result<u64> {
+        let query =
+            "SELECT coalesce(sum(size_bytes), 0) FROM extents e CROSS JOIN versions v ON v.version_id = e.blob_id
+                     WHERE e.version_id = ?1 AND e.number != ?2";
+        row::one(tables, query, (sql(self.id), number))
+    }
+
     pub(crate) fn discard_part(&self, tables: &Connection, blob: VersionId) -> rusqlite::Result<()> {
         version::transition(tables, blob, VersionEvent::Trash, 0)?;
         trash_item::schedule_release(tables, self.bucket, blob)

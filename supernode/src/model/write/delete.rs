@@ -15,7 +15,7 @@ use proto::changes::v1::change::Kind as ChangeKind;
 use proto::error::ErrorCode;
 use proto::objects::key_of_path;
 
-use crate::core::node::Content;
+use crate::core::node::{Content, NameIn};
 use crate::core::refusal::Refusal;
 use crate::model::delegations;
 use crate::model::error::ApplyError;
@@ -23,6 +23,7 @@ use crate::model::names::former::{self, DeletionPoint, Departure, Start};
 use crate::model::names::history::SelectedVersion;
 use crate::model::names::slot::{self, Slot};
 use crate::model::names::{arrival, below, subtree_totals, tree};
+use crate::model::quotas;
 use crate::model::trash::series::{self, Channel, Deleter};
 use crate::model::trash::trash_item::{self, Origin, TrashRetention};
 use crate::model::trash::trash_part::{self, Part};
@@ -116,26 +117,31 @@ impl Editor<'_> {
         Ok(())
     }
 
-    /// Deletes the directory `id` at `path` with everything in it.
+    /// Deletes the directory `id` at `path` with everything in it. A pinned one leaves an empty directory behind.
     pub(crate) fn delete_directory(
         &self,
         id: DirectoryId,
         path: &RemotePath,
         deletion: Deletion,
     ) -> Result<(), ApplyError> {
-        if deletion == Deletion::Permanent {
-            return self.without_trash().unlink_directory(id, path, deletion, None);
+        let is_empty = tree::is_empty(self.at.tables, id)?;
+        let start = if deletion == Deletion::Permanent { None } else { self.start_of_series(id, is_empty)? };
+        if is_empty && start.is_none() {
+            self.check_not_pinned(id, path)?;
         }
-        let start = self.start_of_series(id, tree::is_empty(self.at.tables, id)?)?;
-        self.unlink_in_series(id, path, start)
+        match deletion {
+            Deletion::Permanent => self.without_trash().unlink_directory(id, path, deletion, None),
+            Deletion::Restorable => self.unlink_in_series(id, path, start),
+        }
     }
 
-    /// Deletes a directory that holds at most its marker. Only a shared or just emptied one goes to the trash.
+    /// Deletes a directory that holds at most its marker. Only a shared, limited or just emptied one is kept.
     pub(crate) fn delete_emptied_directory(&self, id: DirectoryId, path: &RemotePath) -> Result<(), ApplyError> {
         self.check_empty(id, path)?;
+        self.check_not_pinned(id, path)?;
         match self.start_of_series(id, true)? {
             Some(start) => self.unlink_in_series(id, path, Some(start)),
-            None if self.is_shared(path)? => self.unlink_in_series(id, path, None),
+            None if self.is_worth_keeping(id, path)? => self.unlink_in_series(id, path, None),
             None => self.without_trash().unlink_in_series(id, path, None),
         }
     }
@@ -208,7 +214,12 @@ impl Editor<'_> {
         Ok(())
     }
 
-    /// With the `start` of a series, or with an entry grant, even an empty directory goes to the trash.
+    /// Whether the directory `id` at `path` has an entry grant or a quota, which would be lost with it.
+    pub(super) fn is_worth_keeping(&self, id: DirectoryId, path: &RemotePath) -> rusqlite::Result<bool> {
+        Ok(self.is_shared(path)? || quotas::table::is_limited(self.at.tables, self.bucket.id, id)?)
+    }
+
+    /// With the `start` of a series, an entry grant or a quota, even an empty directory goes to the trash.
     fn unlink_directory(
         &self,
         id: DirectoryId,
@@ -219,6 +230,7 @@ impl Editor<'_> {
         let tables = self.at.tables;
         let name = path.name().unwrap_or_default();
         let files = subtree_totals::of(tables, id)?.files;
+        let is_pinned = self.is_pinned(id, path)?;
         let detail = self.choose_detail(id, &[path])?;
         if files > 0 && self.keeps_history() {
             self.end_histories(path, files, deletion)?;
@@ -234,7 +246,7 @@ impl Editor<'_> {
         let parent = tree::parent_of(tables, id)?;
         self.touch(parent)?;
         self.record_deleted_tree(detail, id, path)?;
-        if start.is_none() && tree::is_empty(tables, id)? && !self.is_shared(path)? {
+        if start.is_none() && tree::is_empty(tables, id)? && !self.is_worth_keeping(id, path)? {
             self.remove_directory(id, path)?;
         } else {
             let origin = Origin { bucket: self.bucket.id, directory: parent, name, path: path.as_str() };
@@ -243,7 +255,9 @@ impl Editor<'_> {
             self.remember(path, Departure::Deleted(id, tree::metadata(tables, id)?))?;
         }
         self.pause_grants(path.as_str())?;
-        if self.has_stable_keys()? {
+        if is_pinned {
+            self.replace_pinned(id, NameIn { directory: parent, name })?;
+        } else if self.has_stable_keys()? {
             self.restore_name(parent, name)?;
         }
         Ok(())

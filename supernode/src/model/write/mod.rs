@@ -14,6 +14,7 @@
 //! | write | exempt from | argument |
 //! |---|---|---|
 //! | upload, completed multipart upload | the quota for bytes that are already charged | `Credit` |
+//! | restore | the quotas of the directories that the content was in | `FormerPlace` |
 //! | S3 deletion that bypasses governance | retention in governance mode | `Exemption::Governance` |
 //! | mount | its own lease; the history and the trash | `MountContext`, `Disposal` |
 //! | lifecycle rule | rights | `Writer::exempt_from_rights` |
@@ -35,6 +36,7 @@ pub(crate) mod writer;
 pub(crate) mod assemble;
 mod by_mount;
 pub(crate) mod copy;
+pub(crate) mod directory_room;
 mod forecast;
 mod free_name;
 pub(crate) mod growth;

@@ -10,6 +10,7 @@ use proto::objects::v1::origin::Position;
 use proto::objects::v1::{Origin, Write};
 
 use crate::core::attributes;
+use crate::core::directory_quota::Charges;
 use crate::core::publication::{Condition, Publication, Target, check_blind_condition, check_publication};
 use crate::core::quota::Quota;
 use crate::core::refusal::Refusal;
@@ -27,6 +28,7 @@ use crate::model::uploads::session::UploadSession;
 use crate::model::versions::multipart::{self, Multipart};
 use crate::model::versions::version::Version;
 use crate::model::write::author::Authorized;
+use crate::model::write::directory_room::FormerPlace;
 use crate::model::write::editor::{Disposal, Editor};
 use crate::model::write::edits::Basis;
 use crate::model::write::import::Import;
@@ -65,6 +67,8 @@ pub(crate) struct NewVersion<'a> {
     /// Applies to the versions at the file's other names.
     pub(crate) replacement: Option<Replacement<'a>>,
     pub(crate) basis: Basis<'a>,
+    /// Set if the version is a restored one.
+    pub(crate) former: Option<FormerPlace<'a>>,
 }
 
 /// A new version that meets the bucket's restrictions, and still needs a place.
@@ -81,6 +85,8 @@ pub(crate) struct Admitted<'a> {
     pub(crate) editor: Editor<'a>,
     destination: Destination,
     others: OtherNames<'a>,
+    /// The quotas of the directories that it counts against.
+    pub(crate) charges: Charges,
     /// Whether the writer may see the version that this one replaces.
     pub(super) sees_replaced: bool,
     /// Whether the version may exceed a quota or the limit on entries.
@@ -154,11 +160,13 @@ impl<'a> Candidate<'a, '_> {
         }
         let upload = multipart::find(target.at.tables, target.bucket.id, &write.key, id)?;
         let others = OtherNames::default();
-        let editor = self.check(Target::Nothing, 1, &others)?;
+        let charges = target.charges_of_part(&upload, write.part_number)?;
+        let editor = self.check(Target::Nothing, 1, &others, &charges)?;
         Ok(Admitted {
             editor,
             destination: Destination::Part(Box::new(upload), write.part_number),
             others,
+            charges,
             sees_replaced: false,
             may_need_room: self.may_need_room(),
         })
@@ -167,12 +175,14 @@ impl<'a> Candidate<'a, '_> {
     /// A blob changes no name, so only its patch has to respect leases.
     fn admit_blob(&self) -> Result<Admitted<'a>, ApplyError> {
         let editor = self.target.admit(Leases::Exempt, &[])?;
-        self.target.report_refusal(self.quota.admit(self.new.size_bytes))?;
+        let charges = self.target.charges_of_blob()?;
+        self.target.check_room(self.quota, self.new.size_bytes, &charges, self.new.size_bytes)?;
         editor.allow_purge_of_entries(check_more_entries(editor.at, self.entries, 1), 1)?;
         Ok(Admitted {
             editor,
             destination: Destination::Blob,
             others: OtherNames::default(),
+            charges,
             sees_replaced: false,
             may_need_room: self.may_need_room(),
         })
@@ -184,12 +194,15 @@ impl<'a> Candidate<'a, '_> {
         let others = self.target.admit_other_names(self.new.replacement)?;
         others.check_restrictions()?;
         let replaced = slot.as_ref().map_or_else(|| found.target(), Slot::target);
-        let editor = self.check(replaced, found.new_entry_count(), &others)?;
+        let mut charges = slot.as_ref().map(|slot| self.charges_at(slot)).transpose()?.unwrap_or_default();
+        charges.merge(others.charges()?);
+        let editor = self.check(replaced, found.new_entry_count(), &others, &charges)?;
         let slot = slot.ok_or_else(|| Refusal::is_a_directory(self.target.path.as_str()))?;
         Ok(Admitted {
             editor,
             destination: Destination::File(slot),
             others,
+            charges,
             sees_replaced: self.target.permit.sees_entry,
             may_need_room: self.may_need_room(),
         })
@@ -199,11 +212,13 @@ impl<'a> Candidate<'a, '_> {
     pub(crate) fn admit_at_key(&self, key: &str) -> Result<Admitted<'a>, ApplyError> {
         let slot = by_key::slot_for_write(self.target.at.tables, self.target.caller, &self.target.bucket, key)?;
         let others = OtherNames::default();
-        let editor = self.check(slot.target(), slot.parents.len() + 1, &others)?;
+        let charges = self.charges_at(&slot)?;
+        let editor = self.check(slot.target(), slot.parents.len() + 1, &others, &charges)?;
         Ok(Admitted {
             editor,
             destination: Destination::File(slot),
             others,
+            charges,
             sees_replaced: self.target.permit.sees_entry,
             may_need_room: self.may_need_room(),
         })
@@ -215,21 +230,36 @@ impl<'a> Candidate<'a, '_> {
         let slot = by_key::slot_for_write(self.target.at.tables, self.target.caller, &self.target.bucket, key)?;
         let import = self.target.plan_import(&slot, origin)?;
         let others = OtherNames::default();
-        let editor = match origin.position {
-            Some(Position::OlderThan(_)) => self.check(Target::Nothing, 1, &others)?,
-            Some(Position::NewerThan(_)) | None => self.check(slot.target(), slot.parents.len() + 1, &others)?,
+        let is_earlier = matches!(origin.position, Some(Position::OlderThan(_)));
+        let charges = if is_earlier { Charges::default() } else { self.charges_at(&slot)? };
+        let editor = match is_earlier {
+            true => self.check(Target::Nothing, 1, &others, &charges)?,
+            false => self.check(slot.target(), slot.parents.len() + 1, &others, &charges)?,
         };
         Ok(Admitted {
             editor,
             destination: Destination::Import(slot, Box::new(import)),
             others,
+            charges,
             sees_replaced: true,
             may_need_room: self.may_need_room(),
         })
     }
 
-    fn check(&self, replaced: Target, new_entries: usize, others: &OtherNames<'_>) -> Result<Editor<'a>, ApplyError> {
-        let NewVersion { size_bytes, condition, credit, disposal, replacement, basis } = self.new;
+    fn charges_at(&self, slot: &Slot) -> rusqlite::Result<Charges> {
+        // The outcome of a patch reveals the size of its file anyway.
+        let sees_replaced = self.target.permit.sees_entry || matches!(self.new.basis, Basis::Patch(_));
+        self.target.charges_at(slot, self.new.size_bytes, sees_replaced, self.new.former)
+    }
+
+    fn check(
+        &self,
+        replaced: Target,
+        new_entries: usize,
+        others: &OtherNames<'_>,
+        charges: &Charges,
+    ) -> Result<Editor<'a>, ApplyError> {
+        let NewVersion { size_bytes, condition, credit, disposal, replacement, basis, former: _ } = self.new;
         let path = self.target.path.as_str();
         let mut editor = self.target.admit_entry()?.with_disposal(disposal);
         if let Target::File(id) = replaced {
@@ -242,13 +272,13 @@ impl<'a> Candidate<'a, '_> {
             check_blind_condition(path, condition, &replaced)?;
         }
         let of_all_names = size_bytes.saturating_mul(1 + others.count() as u64);
-        let size_bytes = match credit {
+        let charged_bytes = match credit {
             Credit::Nothing | Credit::Reserved(_) => of_all_names,
             Credit::Parts => 0,
             Credit::Blob(bytes) => of_all_names.saturating_sub(bytes),
         };
-        let publication = Publication { path, target: replaced, condition, size_bytes, quota };
-        self.target.report_refusal(check_publication(&publication))?;
+        check_publication(&Publication { path, target: replaced, condition })?;
+        self.target.check_room(quota, charged_bytes, charges, size_bytes)?;
         let more = new_entries + others.count();
         editor.allow_purge_of_entries(check_more_entries(editor.at, self.entries, more), more)?;
         Ok(editor)

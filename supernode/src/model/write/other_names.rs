@@ -13,6 +13,7 @@ use raft_server::row::{TableRow, unreadable};
 use rusqlite::Connection;
 
 use crate::core::difference::Difference;
+use crate::core::directory_quota::Charges;
 use crate::core::node::NameIn;
 use crate::core::publication::Target;
 use crate::core::quota::Quota;
@@ -147,6 +148,15 @@ impl OtherNames<'_> {
         self.live.iter().try_fold(quota, |quota, other| {
             other.target.quota_without(quota, &Target::File(other.current.id), other.editor.disposal, edit)
         })
+    }
+
+    /// The charges of a new version at these names.
+    pub(crate) fn charges(&self) -> rusqlite::Result<Charges> {
+        let mut charges = Charges::default();
+        for other in &self.live {
+            charges.merge(other.target.charges_at(&other.slot, u64::MAX, true, None)?);
+        }
+        Ok(charges)
     }
 
     /// Makes the inserted version `row` current at `slot`, and a copy of it at each of these names.

@@ -106,6 +106,10 @@ impl Move<'_> {
             slots = below::with_history(at.tables, bucket, from)?.ok_or_else(|| too_much_history(from))?;
             editor.check_entries(destination.parents.len() + HISTORY_ENTRIES * slots.len())?;
         }
+        editor.check_not_pinned(id, from)?;
+        replaced.map(|replaced| editor.check_not_pinned(replaced, to)).transpose()?;
+        let old_parent = tree::parent_of(at.tables, id)?;
+        self.target.check_moved_directory(id, old_parent, destination.above)?;
         let detail = editor.choose_detail(id, &[from, to])?;
         if let Some(replaced) = replaced {
             editor.delete_empty_directory(replaced, to)?;
@@ -115,7 +119,6 @@ impl Move<'_> {
             slot.current.map(|current| editor.close_history(slot, current)).transpose()?;
         }
         at.demand_own_move(from)?;
-        let old_parent = tree::parent_of(at.tables, id)?;
         let parent = editor.make_parents(&destination)?;
         tree::move_directory(at.tables, id, parent, &destination.name)?;
         editor.move_grants(from.as_str(), to.as_str())?;
@@ -158,6 +161,7 @@ impl Move<'_> {
         editor.check_movable(source, version)?;
         let row = version::referenced(at.tables, version)?;
         destination.check_replaceable_by(&row)?;
+        self.target.check_moved_file(source, destination, row.size_bytes)?;
         arrival::record_file(at.tables, &row, destination.current, editor.wall_millis)?;
         arrival::record_file_departure(at, version)?;
         let parent = editor.vacate(destination)?;

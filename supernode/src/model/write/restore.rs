@@ -5,6 +5,7 @@ use common::lifecycle::VersionEvent;
 use common::path::RemotePath;
 use proto::objects::key_of_copy;
 
+use crate::core::directory_quota::Amount;
 use crate::core::node::{Content, NameIn};
 use crate::core::refusal::Refusal;
 use crate::core::tense::Series;
@@ -16,12 +17,14 @@ use crate::model::names::former::Past;
 use crate::model::names::slot::{self, Slot};
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::names::{arrival, inode, linked, real_key, subtree_totals};
+use crate::model::quotas;
 use crate::model::trash::trash_item::{self, Item};
 use crate::model::trash::trash_merge::{self, Merge};
 use crate::model::trash::trash_part::Part;
 use crate::model::trash::{purge, trashed_keys};
 use crate::model::versions::{edited, version};
 use crate::model::write::author::Authorized;
+use crate::model::write::directory_room::FormerPlace;
 use crate::model::write::editor::Editor;
 use crate::model::write::entry_grants::{Restored, Resumption};
 
@@ -78,6 +81,11 @@ impl Editor<'_> {
             }
             Content::Version(_) => self.restrictions()?.check_name(to).map(|()| None)?,
         };
+        let former = FormerPlace { path: trashed.path, directory: Some(trashed.item.directory) };
+        target.check_restored(former, || match content {
+            Content::Version(id) => Ok(Amount::file(version::referenced(tables, id)?.size_bytes)),
+            Content::Directory(id) => quotas::table::usage(tables, id),
+        })?;
         let slot = match target_key(target, &parse_path(trashed.path)?, content, part)? {
             Some(key) => by_key::authorize_key(tables, target.caller, &self.bucket, &key)?,
             None => free_slot(target, content)?,

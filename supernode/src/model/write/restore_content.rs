@@ -36,6 +36,7 @@ use crate::model::trash::{deadline, trash_item, trash_merge};
 use crate::model::versions::loss;
 use crate::model::versions::version::{self, Version};
 use crate::model::write::author::Authorized;
+use crate::model::write::directory_room::FormerPlace;
 use crate::model::write::editor::Editor;
 use crate::model::write::entry_grants::Restored;
 use crate::model::write::new_version::NewVersion;
@@ -359,6 +360,7 @@ impl Step<'_> {
     fn copy(&self, key: &str, source: &Version, past: Past) -> Result<Visit, ApplyError> {
         let tables = self.editor.at.tables;
         let bucket = &self.editor.bucket;
+        let former_path = format!("/{}/{key}", bucket.name);
         let key = self.target_key(key);
         if Slot::of_key(tables, bucket, &key)?.current.is_some() {
             return Ok(Visit::Skipped);
@@ -367,7 +369,8 @@ impl Step<'_> {
             return Ok(Visit::Missing);
         }
         let target = self.target.authorize_other(by_key::key_path(&bucket.name, &key)?, Rights::WRITE)?;
-        let new = NewVersion { size_bytes: source.size_bytes, ..NewVersion::default() };
+        let former = Some(FormerPlace { path: &former_path, directory: None });
+        let new = NewVersion { size_bytes: source.size_bytes, former, ..NewVersion::default() };
         let mut admitted = target.offer(new)?.admit_at_key(&key)?;
         admitted.editor = admitted.editor.restoring(past)?;
         let Attributes { headers, tags, .. } = source.attributes();

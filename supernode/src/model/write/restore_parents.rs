@@ -1,4 +1,4 @@
-//! Gives the missing parents of a restored entry the attributes that they had (P9).
+//! Gives the missing parents of a restored entry the attributes (P9) and the quotas that they had.
 
 use common::ids::DirectoryId;
 use consensus::level_of_tables;
@@ -6,8 +6,8 @@ use proto::access_rule::stored;
 use proto::names_log::v1::MetadataList;
 use raft_server::row::unreadable;
 
+use crate::core::directory_quota::Limits;
 use crate::core::update::{to_log, to_map};
-use crate::model::levels;
 use crate::model::names::former::{self, Original, Past};
 use crate::model::names::history;
 use crate::model::names::slot::Slot;
@@ -16,6 +16,7 @@ use crate::model::snapshots::snapshot::View;
 use crate::model::trash::trash_merge;
 use crate::model::versions::version::Version;
 use crate::model::write::editor::Editor;
+use crate::model::{levels, quotas};
 
 impl Editor<'_> {
     /// An editor whose new entries return from the `past`.
@@ -83,6 +84,16 @@ impl Editor<'_> {
         let Some(original) = original.id else { return Ok(()) };
         let exists = View::LIVE.place_of(tables, original)?.is_some();
         let is_in_trash = exists && View::LIVE.path_of(tables, original)?.is_none();
+        let limits = match self.past {
+            Some(Past::Snapshot(view)) => {
+                let saved = view.directory(tables, original)?;
+                Limits { bytes: saved.limit_bytes, files: saved.limit_files }
+            }
+            // A directory that was renamed has taken its quota along.
+            _ if is_in_trash => quotas::table::limits(tables, original)?,
+            _ => Limits::default(),
+        };
+        quotas::table::set(tables, self.bucket.id, id, limits)?;
         trash_merge::record(tables, original, id, is_in_trash.into())
     }
 }

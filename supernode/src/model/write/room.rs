@@ -1,8 +1,11 @@
 //! The room that the quotas leave for a write.
 
+use consensus::level_of_tables;
 use proto::objects::v1::Write;
 
 use crate::core::difference::Difference;
+use crate::core::directory_quota::{Amount, Charges};
+use crate::core::headroom::{self, Unit};
 use crate::core::node::Content;
 use crate::core::publication::Target;
 use crate::core::quota::Quota;
@@ -10,8 +13,11 @@ use crate::core::refusal::Refusal;
 use crate::model::access::user::{self, User};
 use crate::model::buckets::{bucket, usage};
 use crate::model::error::ApplyError;
+use crate::model::levels;
+use crate::model::mounts::registration::is_share_link;
 use crate::model::names::slot::Slot;
 use crate::model::names::subtree_totals::SubtreeTotals;
+use crate::model::quotas::room::Viewer;
 use crate::model::snapshots::snapshot;
 use crate::model::trash::purger::{Demand, Purger, Scope};
 use crate::model::versions::version;
@@ -46,6 +52,46 @@ impl Authorized<'_> {
         let purger = Purger { tables, now: self.at.now, bucket: self.bucket.id, scope: &scope };
         let quota = purger.quota(&self.bucket, owner, demand)?;
         Ok(if self.permit.delegated { quota.hide_usage() } else { quota })
+    }
+
+    /// Checks that `quota` has room for `charged_bytes`, and `charges` for a file of `size_bytes`. If neither has, the
+    /// refusal is about the limit that is exceeded more.
+    pub(crate) fn check_room(
+        &self,
+        quota: Quota,
+        charged_bytes: u64,
+        charges: &Charges,
+        size_bytes: u64,
+    ) -> Result<(), ApplyError> {
+        let shortage = charges.find_shortage(Amount::file(size_bytes));
+        let excess_bytes = shortage.as_ref().filter(|it| it.unit == Unit::Bytes).map_or(0, |it| it.excess());
+        if quota.room().is_some_and(|room| charged_bytes.saturating_sub(room) > excess_bytes) {
+            return self.report_refusal(self.check_quota(quota, charged_bytes));
+        }
+        self.refuse_shortage(shortage)
+    }
+
+    /// Checks that the `quota` of the bucket or of its owner has room for `size_bytes`.
+    fn check_quota(&self, quota: Quota, size_bytes: u64) -> Result<(), ApplyError> {
+        let Err(plain) = quota.admit(size_bytes) else { return Ok(()) };
+        if level_of_tables(self.at.tables)? < levels::DIRECTORY_QUOTAS {
+            return Err(plain.into());
+        }
+        let explain =
+            |viewer: Viewer<'_>| Ok(viewer.of_bucket(quota)?.map_or(plain, |it| quota.refuse(size_bytes, &it)));
+        Err(self.refuse_writer(explain)?.into())
+    }
+
+    /// The refusal that `explain` builds for a logged-in writer, or else that of a link.
+    pub(super) fn refuse_writer(
+        &self,
+        explain: impl FnOnce(Viewer<'_>) -> rusqlite::Result<Refusal>,
+    ) -> rusqlite::Result<Refusal> {
+        let tables = self.at.tables;
+        if is_share_link(tables, self.caller)? {
+            return Ok(headroom::refuse_link());
+        }
+        explain(Viewer { tables, caller: self.caller, bucket: &self.bucket, path: &self.path })
     }
 
     /// The quota that limits the size of an upload, for its ticket.
@@ -95,7 +141,8 @@ impl Authorized<'_> {
         if content.version().is_some() {
             self.restrictions()?.check(&self.path, totals.bytes)?;
         }
-        self.quota_for(&self.owner()?, Demand { size_bytes: totals.bytes, reserved_bytes: 0 })?.admit(totals.bytes)?;
+        let quota = self.quota_for(&self.owner()?, Demand { size_bytes: totals.bytes, reserved_bytes: 0 })?;
+        self.check_quota(quota, totals.bytes)?;
         self.check_entries(self.lookup()?.new_entry_count() + totals.files as usize)
     }
 }

@@ -227,8 +227,8 @@ impl Editor<'_> {
     }
 
     /// Removes the directories above a deleted file that are now empty, because S3 has no directories. Keeps those that
-    /// the caller may not delete, and those with an entry grant. Keeps explicit directories too, except one whose
-    /// marker the caller has deleted.
+    /// the caller may not delete, and those with an entry grant or a quota. Keeps explicit directories too, except
+    /// one whose marker the caller has deleted.
     pub(super) fn prune(&self, slot: &Slot) -> rusqlite::Result<()> {
         let caller = self.rights_of;
         let tables = self.at.tables;
@@ -238,7 +238,7 @@ impl Editor<'_> {
         while slot.current.is_some()
             && directory != self.bucket.directory
             && tree::is_empty(tables, directory)?
-            && !self.is_shared(&path)?
+            && !self.is_worth_keeping(directory, &path)?
             && ((is_named && directory == slot.above) || !tree::is_explicit(tables, directory)?)
             && caller.map_or(Ok(Rights::ALL), |caller| rules::rights(tables, caller, &path))?.contains(Rights::DELETE)
         {

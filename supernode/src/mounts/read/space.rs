@@ -4,7 +4,6 @@
 //! key of an owner or member does if it may list everything that the figure counts. Any other writer learns only how
 //! much fits, as refusals would tell her. Only administrators learn the exact room on the disks.
 
-use common::path::RemotePath;
 use proto::mounts::v1::{GetSpaceRequest, Space};
 use proto::objects::v1::VersioningState;
 use proto::rights::Rights;
@@ -20,7 +19,7 @@ use crate::model::clusters::allowed::AllowedClusters;
 use crate::model::clusters::policy;
 use crate::model::error::ApplyError;
 use crate::model::mounts::place::Directory;
-use crate::model::mounts::registration::is_share_link;
+use crate::model::quotas;
 use crate::model::trash::purger::{self, Demand, Purger};
 
 /// The size that is shown to a caller who sees neither a quota nor the room on the disks.
@@ -84,14 +83,13 @@ pub(crate) fn of_directory(
         (used, entries) = (details.used_bytes, entries.max(details.entries));
     }
     let settings = bucket.as_ref().map(|bucket| settings::of_bucket(tables, bucket.id)).transpose()?;
-    let sees_all_quotas = is_owner && scope.is_root();
-    let demand = Demand::of_inquiry(request.wanted_bytes);
-    let room = if sees_all_quotas { None } else { room_of_writer(at, caller, &path, demand)? };
+    let room = quotas::room::at_path(at, caller, &path, Demand::of_inquiry(request.wanted_bytes))?;
+    let [left_bytes, left_files] = [room.bytes, room.files].map(|room| room.map_or(u64::MAX, |it| it.left));
     let space = Space {
         total_bytes: quota.limit().unwrap_or(NOMINAL_BYTES),
-        free_bytes: quota.room().unwrap_or(NOMINAL_BYTES.saturating_sub(used)).min(room.unwrap_or(u64::MAX)),
+        free_bytes: quota.room().unwrap_or(NOMINAL_BYTES.saturating_sub(used)).min(left_bytes),
         total_entries: entries_max,
-        free_entries: entries_max.saturating_sub(entries),
+        free_entries: entries_max.saturating_sub(entries).min(left_files),
         keeps_history: settings.is_some_and(|it| it.versioning() != VersioningState::Off),
     };
     let redundancy = match bucket {
@@ -107,19 +105,4 @@ pub(crate) fn of_directory(
         clusters,
         is_exact: caller.admin && caller.key.is_none(),
     })
-}
-
-/// The room that the quotas leave at `path`. `None` without a quota, or if the caller may not write there.
-fn room_of_writer(
-    at: ApplyContext<'_>,
-    caller: Caller,
-    path: &RemotePath,
-    demand: Demand,
-) -> Result<Option<u64>, ApplyError> {
-    let ApplyContext { tables, now, .. } = at;
-    let Some(bucket) = bucket::resolve(tables, path)? else { return Ok(None) };
-    let may_write = rules::rights(tables, caller, path)?.contains(Rights::WRITE) && !is_share_link(tables, caller)?;
-    let Some(owner) = user::by_id(tables, bucket.owner)?.filter(|_| may_write) else { return Ok(None) };
-    let scope = &purger::Scope::in_command(tables, || purger::Scope::of_writer(tables, caller, &bucket, path))?;
-    Ok(Purger { tables, now, bucket: bucket.id, scope }.quota(&bucket, &owner, demand)?.room())
 }

@@ -128,12 +128,12 @@ fn changes_of_a_mount_stay_within_their_statements_and_pages() {
     let link = wire::Link { from: place("g"), number: CHOSEN, to: place("h") };
     for (name, action, statements_max, pages_max) in [
         ("mkdir", Action::MakeDirectory(mkdir), 38, 14),
-        ("rmdir", remove("d", true), 60, 20),
-        ("create", create("f", CHOSEN), 52, 14),
+        ("rmdir", remove("d", true), 61, 20),
+        ("create", create("f", CHOSEN), 53, 14),
         ("lock", set_lock(place("f"), CHOSEN, LockMode::Exclusive), 30, 8),
         ("unlock", set_lock(place("f"), CHOSEN, LockMode::None), 13, 8),
         ("rename", Action::Rename(rename), 50, 14),
-        ("link", Action::Link(link), 65, 20),
+        ("link", Action::Link(link), 66, 20),
         ("unlink", remove("existing", false), 49, 16),
     ] {
         meter.change(vec![action]).assert_at_most(name, statements_max, pages_max);
@@ -150,12 +150,12 @@ fn uploads_stay_within_their_statements_and_pages() {
     let small = meter.group.put_command("ada", &format!("{DIRECTORY}/small"), &[7; 1000]);
     let command =
         log::Command { body: Some(Command::PutFile(small)), source: Some(Default::default()), ..Default::default() };
-    meter.measure(|group| assert_eq!(group.apply(command).refusal, None)).assert_at_most("put", 52, 13);
+    meter.measure(|group| assert_eq!(group.apply(command).refusal, None)).assert_at_most("put", 53, 13);
     let upload = meter.group.open_command("ada", &format!("{DIRECTORY}/large"));
     let open = meter.measure(|group| _ = open_upload::precheck(group.context(), &upload).unwrap().unwrap());
-    open.assert_at_most("open", 18, 0);
+    open.assert_at_most("open", 19, 0);
     let opening = meter.group.open_in_memory(upload);
-    meter.measure(|group| assert_eq!(group.publish_opening(&opening), "ok")).assert_at_most("publish", 58, 14);
+    meter.measure(|group| assert_eq!(group.publish_opening(&opening), "ok")).assert_at_most("publish", 59, 14);
     let mut batch = meter.group.publish_command(UploadId::new(0), 100);
     batch.items.clear();
     for index in 0..16 {

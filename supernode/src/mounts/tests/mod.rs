@@ -16,6 +16,7 @@ mod owners;
 pub(crate) mod patches;
 mod path_locks;
 mod purges;
+mod quotas;
 mod read_locks;
 mod restores;
 mod uploads;

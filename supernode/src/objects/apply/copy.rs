@@ -19,7 +19,9 @@ use crate::model::versions::loss;
 use crate::model::versions::resolve::find_readable;
 use crate::model::write::author::{Address, Authorized};
 use crate::model::write::copy::{find_replaced, target_key};
+use crate::model::write::directory_room::FormerPlace;
 use crate::model::write::entry_grants::{Restored, Resumption};
+use crate::model::write::new_version::NewVersion;
 
 pub(super) fn by_key(request: Request<'_>, copy: &CopyObject) -> Result<Outcome, ApplyError> {
     let Request { at, caller, change, .. } = request;
@@ -37,13 +39,15 @@ pub(super) fn by_key(request: Request<'_>, copy: &CopyObject) -> Result<Outcome,
         }
     };
     loss::require_content(at.tables, source.id, from.as_str())?;
-    let mut admitted = target.offer(request.new_version(source.size_bytes))?.admit_at_key(&change.key)?;
+    let restored = restored_moment(request, copy.source_key == change.key, Some(source.id.get()))?;
+    let former = restored.map(|_| FormerPlace { path: from.as_str(), directory: None });
+    let new = NewVersion { former, ..request.new_version(source.size_bytes) };
+    let mut admitted = target.offer(new)?.admit_at_key(&change.key)?;
     if copy.source_key == change.key {
         admitted.editor = admitted.editor.restoring_version(&source)?;
     }
     let description = copy.description.clone().unwrap_or_default();
     let entries = Metadata::from_pairs(description.metadata, metadata_limits(at)?)?.into_log();
-    let restored = restored_moment(request, copy.source_key == change.key, Some(source.id.get()))?;
     let resumption = plan_resumption(&target, restored)?;
     let row = admitted.store_copy(&source, entries, description.attributes.unwrap_or_default())?;
     target.resume_grants(resumption)?;
@@ -70,7 +74,9 @@ pub(super) fn by_path(request: Request<'_>, copy: &CopyFile) -> Result<Outcome, 
     }
     let source = find_readable(at.tables, caller, &of_source, &from, copy.from_version)?;
     loss::require_content(at.tables, source.id, from.as_str())?;
-    let candidate = target.offer(request.new_version(source.size_bytes))?;
+    let is_earlier = copy.from_version.is_some() && past::moment_of(at.tables, source.id)?.is_some();
+    let former = is_earlier.then_some(FormerPlace { path: from.as_str(), directory: None });
+    let candidate = target.offer(NewVersion { former, ..request.new_version(source.size_bytes) })?;
     let mut admitted = match target_key(&target, &of_source.bucket, &from, &source)? {
         Some(key) => {
             by_key::authorize(at.tables, caller, &by_key::key_path(&target.bucket.name, &key)?, Rights::WRITE)?;

@@ -214,10 +214,10 @@ fn quota_error_names_the_holders_only_to_the_owner() {
     group.migrate(levels::LATEST);
     assert_eq!(
         refusal(&mut group, "ada", "/ada/g", 41),
-        "41 B do not fit: 40 B of the quota of 200 B are left; the bucket holds 10 B of current files, 20 B of earlier \
-         versions, 30 B of trash that writes cannot purge, 100 B of parts of unfinished uploads"
+        "cannot add 41 B: the quota of bucket ada (200 B) has room for 40 B; the bucket holds 10 B of current files, \
+         20 B of earlier versions, 30 B of trash that writes cannot purge, 100 B of parts of unfinished uploads"
     );
     group.grant("ada", "/ada", "bob", Rights::WRITE);
-    assert_eq!(refusal(&mut group, "bob", "/ada/g", 41).matches(char::is_numeric).collect::<String>(), "41");
+    assert_eq!(refusal(&mut group, "bob", "/ada/g", 41).matches(char::is_numeric).collect::<String>(), "4140");
     group.check_accounts();
 }

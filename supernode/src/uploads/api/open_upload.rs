@@ -350,6 +350,7 @@ async fn reply(
                 cluster_id: opened.cluster_id,
                 chunk_bytes,
                 size_max: opened.size_max,
+                directory_size_max: opened.directory_size_max,
                 path_hint: path_hint(&opened.path),
                 bucket: convert::bucket_of(&opened.path),
                 copies: opened.copies,

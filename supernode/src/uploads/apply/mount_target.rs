@@ -81,6 +81,7 @@ pub(crate) fn plan<'a>(
         disposal: if is_conflict { Disposal::default() } else { chosen.disposal_for(target, Derivation::Whole)? },
         replacement: Some(Replacement { target, derivation: Derivation::Whole }),
         basis: new.basis,
+        former: None,
     };
     let admitted = chosen.offer(version)?.admit_at_path()?;
     let mut metadata = match is_conflict {

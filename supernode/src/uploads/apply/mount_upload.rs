@@ -5,11 +5,13 @@ use proto::mounts::v1::{MountWrite, Place, SizeLimits};
 use proto::names_log::v1 as log;
 use proto::rights::Rights;
 
+use crate::core::directory_quota::Charges;
 use crate::core::permission::Caller;
 use crate::core::quota::Quota;
 use crate::model::apply_context::ApplyContext;
 use crate::model::error::{ApplyError, split_refusal};
 use crate::model::mounts::registration;
+use crate::model::quotas;
 use crate::model::uploads::session::UploadSession;
 use crate::model::write::author::{Address, Author, Authorized};
 use crate::model::write::edits::Basis;
@@ -19,9 +21,15 @@ use crate::model::write::writer::Timing;
 use crate::uploads::apply::mount_target::{self, NewFile};
 use crate::uploads::apply::plan::Plan;
 
-/// Checks the leases for an upload that was opened at `opened`, and returns the quota that limits its size. The
+/// The quotas that limit the size of an upload.
+pub(super) struct UploadRoom {
+    pub(super) quota: Quota,
+    pub(super) charges: Charges,
+}
+
+/// Checks the leases for an upload that was opened at `opened`, and returns the quotas that limit its size. The
 /// target's directory may not exist yet, so everything else is checked at publication. Writes nothing.
-pub(super) fn admit(opened: &Authorized<'_>, write: &MountWrite, quota: Quota) -> Result<Quota, ApplyError> {
+pub(super) fn admit(opened: &Authorized<'_>, write: &MountWrite, quota: Quota) -> Result<UploadRoom, ApplyError> {
     let at =
         registration::enter(opened.at, opened.caller, write.mount_id, write.exclusive)?.with_in_place(write.in_place);
     let author = Author { at, caller: opened.caller, timing: Timing::default() };
@@ -31,14 +39,18 @@ pub(super) fn admit(opened: &Authorized<'_>, write: &MountWrite, quota: Quota) -
         _ => author.authorize(Address::Path(&opened.path), Rights::WRITE)?,
     };
     target.admit_entry()?;
-    if !quota.is_limited() {
-        return Ok(quota);
+    if !quota.is_limited() && !quotas::table::exists_in(at.tables, target.bucket.id)? {
+        return Ok(UploadRoom { quota, charges: Charges::default() });
     }
     let disposal = write.target.as_ref().map(|asked| target.disposal_for(asked, Derivation::Whole)).transpose()?;
     let replacement = write.target.as_ref().map(|target| Replacement { target, derivation: Derivation::Whole });
     let edit = target.foresee_edit(false, write.target.as_ref())?;
-    let quota = target.admit_other_names(replacement)?.quota_without(quota, edit.as_ref())?;
-    Ok(target.quota_without(quota, &target.lookup()?.target(), disposal.unwrap_or_default(), edit.as_ref())?)
+    let others = target.admit_other_names(replacement)?;
+    let quota = others.quota_without(quota, edit.as_ref())?;
+    let quota = target.quota_without(quota, &target.lookup()?.target(), disposal.unwrap_or_default(), edit.as_ref())?;
+    let mut charges = target.charges_of_upload(None)?;
+    charges.merge(others.charges()?);
+    Ok(UploadRoom { quota, charges })
 }
 
 /// The sizes up to which `write` could be published at `place`. A writer could find them out from refusals (P9).
@@ -57,11 +69,11 @@ pub(crate) fn size_limits(
     let names = 1 + target.admit_other_names(None)?.count() as u64;
     let restrictions = target.restrictions()?;
     restrictions.check_name(&target.path)?;
-    let quota = admit(&target, write, target.quota_up_to(wanted_bytes.saturating_mul(names))?)?;
+    let UploadRoom { quota, charges } = admit(&target, write, target.quota_up_to(wanted_bytes.saturating_mul(names))?)?;
     let is_link = quota.is_limited() && registration::is_share_link(at.tables, caller)?;
     let room = if is_link { quota.size_max() } else { quota.room() };
     Ok(SizeLimits {
-        quota_bytes: room.map(|bytes| bytes / names),
+        quota_bytes: room.map(|bytes| bytes / names).into_iter().chain(target.directory_size_max(&charges)?).min(),
         file_bytes: restrictions.max_file_bytes,
         keeps_versions: target.settings.object_lock.is_some(),
     })

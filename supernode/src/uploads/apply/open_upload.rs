@@ -19,13 +19,11 @@ use proto::ticket::Principal;
 use raft_server::row::Encoded;
 
 use crate::core::dedupe;
+use crate::core::directory_quota::Charges;
 use crate::core::limits::VERSION_BYTES_MAX;
-use crate::core::next_step::ClusterPolicy;
 use crate::core::permission::Caller;
 use crate::core::publication::Condition;
-use crate::core::quota::Quota;
 use crate::core::refusal::Refusal;
-use crate::model::access::rules::Permit;
 use crate::model::access::user::{self, User};
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::audit_log;
@@ -36,12 +34,12 @@ use crate::model::command::{ApplyResult, Audit, Declaration, Effects, LogCommand
 use crate::model::error::ApplyError;
 use crate::model::fields::{parse_cluster_id, parse_key, parse_path};
 use crate::model::uploads::session::{self, UploadSession, UploadTerms};
-use crate::model::write::author::{Address, Author};
+use crate::model::write::author::{Address, Author, Authorized};
 use crate::model::write::edits::Basis;
 use crate::model::write::new_version::NewVersion;
 use crate::model::write::writer::Timing;
 use crate::model::{counter, requests};
-use crate::uploads::apply::mount_upload;
+use crate::uploads::apply::mount_upload::{self, UploadRoom};
 use crate::uploads::apply::requirements::{largest_in_upload, level_of_upload};
 
 impl LogCommand for log::OpenUpload {
@@ -136,14 +134,16 @@ pub(super) fn new_session(
     }
 }
 
-fn terms(permit: &Permit, quota: Quota, policy: ClusterPolicy) -> UploadTerms {
-    UploadTerms {
-        policy,
-        size_max: quota.size_max(),
+fn terms(target: &Authorized<'_>, room: &UploadRoom) -> rusqlite::Result<UploadTerms> {
+    let permit = &target.permit;
+    Ok(UploadTerms {
+        policy: policy::of(target.at.tables, permit.bucket.id)?,
+        size_max: room.quota.size_max(),
+        directory_size_max: target.directory_size_max(&room.charges)?,
         copies: permit.bucket.copies,
         charged_to: Some(permit.bucket.owner),
         delegated: permit.delegated,
-    }
+    })
 }
 
 /// Predicts the result of `command` without writing anything. Returns the [`UploadTerms`], or `None` if the key already
@@ -208,18 +208,18 @@ fn check_opening(
         .into());
     }
     let write = command.write.as_ref();
-    let quota = if let Some(write) = mount_write(write) {
-        let quota = mount_upload::admit(&target, write, candidate.quota)?;
-        target.report_refusal(quota.admit(size_bytes)).map(|()| quota)?
+    let room = if let Some(write) = mount_write(write) {
+        let room = mount_upload::admit(&target, write, candidate.quota)?;
+        target.check_room(room.quota, size_bytes, &room.charges, size_bytes).map(|()| room)?
     } else {
-        candidate.admit_upload(write)?;
-        target.quota_of_upload(candidate.quota, write)?
+        let charges = candidate.admit_upload(write)?.charges;
+        UploadRoom { quota: target.quota_of_upload(candidate.quota, write)?, charges }
     };
-    let policy = policy::of(at.tables, target.bucket.id)?;
-    if let Some(why) = policy::find_obstacle(at.tables, target.bucket.id, policy)? {
-        return Err(Refusal::not_enough_clusters(policy.clusters, why).into());
+    let terms = terms(&target, &room)?;
+    if let Some(why) = policy::find_obstacle(at.tables, target.bucket.id, terms.policy)? {
+        return Err(Refusal::not_enough_clusters(terms.policy.clusters, why).into());
     }
-    Ok(terms(&target.permit, quota, policy))
+    Ok(terms)
 }
 
 pub(super) fn mount_write(write: Option<&Write>) -> Option<&MountWrite> {
@@ -272,11 +272,11 @@ fn renewed_terms(at: ApplyContext<'_>, caller: Caller, session: &UploadSession) 
     let target = author(at, caller).authorize(Address::Path(&parse_path(&session.path)?), Rights::WRITE)?;
     let quota = target.quota(session.bytes_reserved_for(target.bucket.owner))?;
     let write = session.metadata.0.write.as_ref();
-    let quota = match mount_write(write) {
+    let room = match mount_write(write) {
         Some(write) => mount_upload::admit(&target, write, quota)?,
-        None => target.quota_of_upload(quota, write)?,
+        None => UploadRoom { quota: target.quota_of_upload(quota, write)?, charges: target.charges_of_upload(write)? },
     };
-    Ok(terms(&target.permit, quota, policy::of(at.tables, target.bucket.id)?))
+    Ok(terms(&target, &room)?)
 }
 
 /// The reply to a mount that renews the ticket of its open `session`, although a lease now forbids the publication.
@@ -291,8 +291,8 @@ pub(crate) fn reply_despite_lease(
         return Ok(None);
     }
     let target = author(at, caller).authorize(Address::Path(&parse_path(&session.path)?), Rights::WRITE)?;
-    let quota = target.quota(0)?.hide_usage();
-    reply(at, session, terms(&target.permit, quota, policy::of(at.tables, target.bucket.id)?)).map(Some)
+    let room = UploadRoom { quota: target.quota(0)?.hide_usage(), charges: Charges::default() };
+    reply(at, session, terms(&target, &room)?).map(Some)
 }
 
 fn author(at: ApplyContext<'_>, caller: Caller) -> Author<'_> {

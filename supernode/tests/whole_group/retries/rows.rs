@@ -109,6 +109,8 @@ async fn change_buckets(table: &mut Table) {
     assert_eq!(table.row(message!(names::SetBucketRequest { name: "data", copies: 3_u32 })).await.copies, 3);
     let config = message!(buckets::BucketConfig { copies: 2 });
     table.row(message!(buckets::ConfigureBucketRequest { name: "data", config })).await;
+    let files = buckets::Limit { max: Some(9) };
+    assert_eq!(table.row(message!(buckets::SetPathQuotaRequest { path: "/data", files })).await.limit_files, Some(9));
     let policy = tier::change::Change::Policy(message!(tier::SetPolicy { bucket: "data", tier: String::new() }));
     table.row(message!(tier::ChangeTiersRequest { change: tier::Change { change: Some(policy) } })).await;
     // No rule names this webhook, so nothing is sent.

@@ -22,6 +22,17 @@ fn every_writer_recalls_and_succeeds_after_the_return() {
 }
 
 #[test]
+fn quota_recalls_the_delegations_at_above_and_below_its_directory() {
+    for (path, expected) in [("/ada/up", "E_BUSY"), (ROOT, "E_BUSY"), ("/ada/up/d/in", "E_BUSY"), ("/ada/aside", "ok")]
+    {
+        let mut group = mounted();
+        assert_eq!(group.make_directory("ada", path), "ok");
+        assert!(group.delegate(DELEGATE, ROOT, Read).is_some());
+        assert_eq!(group.set_path_quota("ada", path, Some(1 << 20), None), expected, "{path}");
+    }
+}
+
+#[test]
 fn lifecycle_rule_recalls() {
     let mut group = delegated(Read);
     let expiry = group.expiry_command("up/d/f", 5, true);

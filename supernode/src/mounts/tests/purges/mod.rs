@@ -62,11 +62,13 @@ fn writer_without_the_right_delete_is_refused_and_reported() {
     group.grant("ada", "/ada", "bob", Rights::WRITE.union(Rights::READ));
     let key = group.create_key("ada", "/ada", Rights::WRITE).unwrap();
     let bucket = group.bucket("ada").id.get();
-    for writer in [group.upload_link("/ada/in"), key, "bob".to_owned()] {
+    let upload_link = group.upload_link("/ada/in");
+    for writer in [upload_link.clone(), key, "bob".to_owned()] {
         let body = Some(Command::PutFile(group.put_command(&writer, "/ada/in/new", b"x")));
         let reply = group.apply(log::Command { body, ..Default::default() });
         let refusal = reply.refusal.unwrap();
-        assert!(refusal.code == "E_QUOTA" && refusal.message.contains("the right `delete`"), "{refusal:?}");
+        assert_eq!(refusal.code, "E_QUOTA");
+        assert_eq!(refusal.message.contains("the right `delete`"), writer != upload_link, "{refusal:?}");
         assert_eq!(reply.refusing_bucket, Some(bucket));
     }
     assert_eq!(group.trashed_paths(), ["/ada/in/precious"]);

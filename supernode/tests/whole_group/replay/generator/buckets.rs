@@ -1,4 +1,4 @@
-//! The settings and snapshots of buckets.
+//! The settings, quotas and snapshots of buckets.
 
 use proto::buckets::v1::change_snapshot_request::Action;
 use proto::buckets::v1::{self as wire, BucketConfig, Limit};
@@ -64,6 +64,15 @@ pub fn configure(draw: &Draw) -> Body {
         create: draw.unless_fault(!exists, exists),
         source: draw.source(),
     })
+}
+
+/// Limits a directory or a bucket to about the usage of the subject's bucket.
+pub fn limit_path(draw: &Draw) -> Body {
+    let path = draw.unless_fault(draw.directory_in(draw.bucket()), draw.path.clone());
+    let caller = if key_of(&path).is_empty() { draw.admin() } else { draw.caller(&path) };
+    let bytes = draw.maybe(80, || Limit { max: quota(draw) });
+    let files = draw.maybe(50, || Limit { max: draw.maybe(70, || draw.below(6)) });
+    Body::SetPathQuota(log::SetPathQuota { caller, path, bytes, files })
 }
 
 pub fn snapshot(draw: &Draw) -> Body {

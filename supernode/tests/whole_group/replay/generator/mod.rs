@@ -62,6 +62,7 @@ const KINDS: &[(usize, Kind)] = &[
     (22, mounts::change),
     (8, mounts::register),
     (6, buckets::configure),
+    (5, buckets::limit_path),
     (8, buckets::snapshot),
     (8, access::change),
     (2, access::account),

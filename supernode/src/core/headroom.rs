@@ -1,0 +1,92 @@
+//! The room that one limit leaves to a writer, with only the figures that she may know (P9).
+
+use std::fmt;
+
+use common::error::Kind;
+use common::units::ByteCount;
+use proto::error::ErrorCode;
+
+use crate::core::refusal::Refusal;
+
+/// The amount that a limit bounds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Unit {
+    Bytes,
+    Files,
+}
+
+impl Unit {
+    pub(crate) const ALL: [Self; 2] = [Self::Bytes, Self::Files];
+
+    fn format(self, amount: u64, is_exact: bool) -> String {
+        match self {
+            Self::Bytes if is_exact => format!("{amount} B"),
+            Self::Bytes => ByteCount::new(amount).to_string(),
+            Self::Files if amount == 1 => "1 file".to_owned(),
+            Self::Files => format!("{amount} files"),
+        }
+    }
+}
+
+/// Whose limit it is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Holder {
+    /// The directory at this path.
+    Directory(String),
+    /// A directory that the writer may not list, above another name of the written file.
+    OtherLink,
+    /// The bucket of this name.
+    Bucket(String),
+    /// The bucket's owner, with all of their buckets.
+    Owner,
+}
+
+impl fmt::Display for Holder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Directory(path) => write!(f, "directory {path}"),
+            Self::OtherLink => f.write_str("a directory that has a hard link of the file"),
+            Self::Bucket(name) => write!(f, "bucket {name}"),
+            Self::Owner => f.write_str("the bucket's owner"),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Headroom {
+    pub(crate) holder: Holder,
+    pub(crate) unit: Unit,
+    pub(crate) left: u64,
+    /// `None` if the writer may not list all that the limit counts. With `left`, it would reveal that usage.
+    pub(crate) limit: Option<u64>,
+}
+
+impl Headroom {
+    /// Says that `needed` more do not fit. Refusals are stored, so the text must not change (P12).
+    pub(crate) fn describe(&self, needed: u64) -> String {
+        let Self { holder, unit, left, limit } = self;
+        // Rounded sizes that look equal would contradict the refusal.
+        let is_exact = unit.format(needed, false) == unit.format(*left, false);
+        let limit = limit.map(|limit| format!(" ({})", unit.format(limit, false))).unwrap_or_default();
+        let needed = unit.format(needed, is_exact);
+        format!("cannot add {needed}: the quota of {holder}{limit} has room for {}", unit.format(*left, is_exact))
+    }
+
+    /// The refusal of `needed` more by a limit that counts only current files.
+    pub(crate) fn refuse(&self, needed: u64) -> Refusal {
+        let hint = match &self.holder {
+            Holder::Directory(path) => {
+                format!("delete files in {path} or move them out, or ask the bucket's owner for a larger quota")
+            }
+            Holder::OtherLink => "replace the file instead of changing it in place".to_owned(),
+            Holder::Bucket(_) | Holder::Owner => "delete files, or ask an administrator for a larger quota".to_owned(),
+        };
+        Refusal::new(Kind::Full, ErrorCode::Quota, self.describe(needed)).hint(hint)
+    }
+}
+
+/// The refusal for the holder of a link. It is the same for every limit.
+pub(crate) fn refuse_link() -> Refusal {
+    Refusal::new(Kind::Full, ErrorCode::Quota, "the file does not fit")
+        .hint("ask the person who gave you the link to make room")
+}

@@ -1,0 +1,118 @@
+//! The room that the quotas of the directories, of the bucket and of its owner leave at a path.
+//!
+//! Invariant (P9): a writer learns the room and whose limit it is, as refusals would tell her. She learns the limit too
+//! only if she may list all that it counts. A link learns nothing.
+
+use common::path::RemotePath;
+use proto::rights::Rights;
+use rusqlite::Connection;
+
+use crate::core::directory_quota::{self, DirectoryQuota};
+use crate::core::headroom::{Headroom, Holder, Unit};
+use crate::core::permission::Caller;
+use crate::core::quota::{Quota, Scope};
+use crate::model::access::{rules, user};
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::bucket::{self, Bucket};
+use crate::model::mounts::registration::is_share_link;
+use crate::model::names::tree::{self, PathLookup};
+use crate::model::quotas::table;
+use crate::model::trash::purger::{self, Demand, Purger};
+
+/// The tightest limits at a path. `None` means no limit.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PathRoom {
+    pub(crate) bytes: Option<Headroom>,
+    pub(crate) files: Option<Headroom>,
+}
+
+/// The room for new files in the directory at `path`, or beside any other entry there. It has no limits for a caller
+/// who may not write there, and for a link.
+pub(crate) fn at_path(
+    at: ApplyContext<'_>,
+    caller: Caller,
+    path: &RemotePath,
+    demand: Demand,
+) -> rusqlite::Result<PathRoom> {
+    let ApplyContext { tables, now, .. } = at;
+    let Some(bucket) = bucket::resolve(tables, path)? else { return Ok(PathRoom::default()) };
+    let may_write = rules::rights(tables, caller, path)?.contains(Rights::WRITE) && !is_share_link(tables, caller)?;
+    let Some(owner) = user::by_id(tables, bucket.owner)?.filter(|_| may_write) else { return Ok(PathRoom::default()) };
+    let scope = &purger::Scope::in_command(tables, || purger::Scope::of_writer(tables, caller, &bucket, path))?;
+    let quota = Purger { tables, now, bucket: bucket.id, scope }.quota(&bucket, &owner, demand)?;
+    let directories = quotas_at(tables, &bucket, path)?;
+    let viewer = Viewer { tables, caller, bucket: &bucket, path };
+    let tightest = |unit| {
+        let limited = directories.iter().filter(|it| it.left(unit).is_some());
+        limited.min_by_key(|it| it.left(unit)).map(|it| viewer.of_directory(it, unit)).transpose()
+    };
+    let bytes = tightest(Unit::Bytes)?.into_iter().chain(viewer.of_bucket(quota)?).min_by_key(|it| it.left);
+    Ok(PathRoom { bytes, files: tightest(Unit::Files)? })
+}
+
+/// The quotas of the directories at and above `path`, innermost first. The path need not exist.
+pub(crate) fn quotas_at(
+    tables: &Connection,
+    bucket: &Bucket,
+    path: &RemotePath,
+) -> rusqlite::Result<Vec<DirectoryQuota>> {
+    if !bucket.view.is_live() || !table::exists_in(tables, bucket.id)? {
+        return Ok(Vec::new());
+    }
+    match tree::lookup(tables, bucket, path)? {
+        PathLookup::Directory(directory)
+        | PathLookup::File { directory, .. }
+        | PathLookup::Nothing { above: directory, .. } => table::above(tables, bucket.id, directory),
+        PathLookup::BelowFile(_) => Ok(Vec::new()),
+    }
+}
+
+/// A logged-in caller who writes at `path`.
+#[derive(Clone, Copy)]
+pub(crate) struct Viewer<'a> {
+    pub(crate) tables: &'a Connection,
+    pub(crate) caller: Caller,
+    pub(crate) bucket: &'a Bucket,
+    pub(crate) path: &'a RemotePath,
+}
+
+impl Viewer<'_> {
+    /// The room that `quota` leaves. It must have a limit on `unit`.
+    pub(crate) fn of_directory(self, quota: &DirectoryQuota, unit: Unit) -> rusqlite::Result<Headroom> {
+        let sees_usage = may_list(self.tables, self.caller, &quota.path)?;
+        let holder = if quota.directory == self.bucket.directory {
+            Holder::Bucket(self.bucket.name.clone())
+        } else if sees_usage || directory_quota::contains(&quota.path, self.path.as_str()) {
+            Holder::Directory(quota.path.clone())
+        } else {
+            Holder::OtherLink
+        };
+        let limit = quota.limits.of(unit).filter(|_| sees_usage);
+        Ok(Headroom { holder, unit, left: quota.left(unit).unwrap_or(u64::MAX), limit })
+    }
+
+    /// The room that the `quota` of the bucket or of its owner leaves. `None` without a limit.
+    pub(crate) fn of_bucket(self, quota: Quota) -> rusqlite::Result<Option<Headroom>> {
+        let Some((scope, left)) = quota.scope().zip(quota.room()) else { return Ok(None) };
+        let (holder, sees_usage) = match scope {
+            Scope::Bucket => {
+                let name = &self.bucket.name;
+                (Holder::Bucket(name.clone()), may_list(self.tables, self.caller, &format!("/{name}"))?)
+            }
+            Scope::Owner => (Holder::Owner, self.may_list_all_of_owner()?),
+        };
+        Ok(Some(Headroom { holder, unit: Unit::Bytes, left, limit: quota.limit().filter(|_| sees_usage) }))
+    }
+
+    fn may_list_all_of_owner(self) -> rusqlite::Result<bool> {
+        let (scope, rights) = rules::key_scope(self.tables, self.caller)?;
+        let is_owner = self.caller.admin || self.caller.id == self.bucket.owner;
+        Ok(is_owner && scope.is_root() && rights.contains(Rights::LIST))
+    }
+}
+
+/// Whether `caller` may know the usage of the directory at `path`.
+pub(crate) fn may_list(tables: &Connection, caller: Caller, path: &str) -> rusqlite::Result<bool> {
+    let Ok(path) = path.parse::<RemotePath>() else { return Ok(false) };
+    Ok(rules::rights(tables, caller, &path)?.contains(Rights::LIST))
+}
