@@ -11,6 +11,7 @@ use cli::output::failure::Failure;
 use client::access::{GrantKind, Grantee, Rights};
 use client::buckets::{BucketConfig, BucketDetails, ConfigureMode, Extensions, Place};
 use client::names::{Role, User, UserDefaults};
+use common::path::RemotePath;
 use common::units::ByteCount;
 use proto::account::owning_group;
 use proto::erasure::Code;
@@ -321,6 +322,7 @@ impl<'a> Accounts<'a> {
             }
         }
         self.set_default_quota()?;
+        self.limit_directories()?;
         self.restrict()?;
         self.create_groups_and_grants()?;
         self.create_shares(shared)
@@ -335,6 +337,22 @@ impl<'a> Accounts<'a> {
             return Ok(());
         }
         self.apply_change("the default quota", users().set_defaults(UserDefaults { quota }))
+    }
+
+    /// Sets the quotas of directories outside the trash, except the limits that the target already has.
+    fn limit_directories(&self) -> Result<(), Failure> {
+        // The bound on the length ends a cycle in damaged rows.
+        let query = "WITH RECURSIVE up (id, parent_id, path, limit_bytes, limit_files) AS (
+                SELECT directory_id, parent_id, '/' || name, limit_bytes, limit_files
+                FROM directory_quotas JOIN directories USING (directory_id)
+                UNION ALL SELECT id, d.parent_id, '/' || name || path, limit_bytes, limit_files
+                FROM up JOIN directories d ON d.directory_id = up.parent_id WHERE length(path) < 10000
+            ) SELECT path, limit_bytes, limit_files FROM up WHERE parent_id = 0 ORDER BY id";
+        for (path, bytes, files) in self.rows::<(String, Option<u64>, Option<u64>)>("directory_quotas", query)? {
+            let path: RemotePath = path.parse()?;
+            self.apply_change(&format!("quota of {path}"), self.target.client.quotas().adopt(&path, bytes, files))?;
+        }
+        Ok(())
     }
 
     /// Sets the restrictions of buckets, except those that the target already has.
