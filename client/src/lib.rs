@@ -69,6 +69,7 @@ pub mod names;
 mod objects;
 pub mod overlay;
 pub mod profile;
+pub mod quotas;
 pub mod removal;
 pub mod snapshots;
 mod status;

@@ -37,7 +37,10 @@ const GROUPS: [(&str, &[&str]); 6] = [
         ],
     ),
     ("Key-value stores", &["kv"]),
-    ("Access", &["login", "logout", "whoami", "user", "group", "bucket", "grant", "key", "share", "audit", "apply"]),
+    (
+        "Access",
+        &["login", "logout", "whoami", "user", "group", "bucket", "quota", "grant", "key", "share", "audit", "apply"],
+    ),
     (
         "Cluster",
         &[

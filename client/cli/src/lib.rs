@@ -44,8 +44,9 @@ use std::time::Duration;
 use client::names;
 use commands::{
     append, apply, audit, bucket, check, cluster, cp, delete, download, du, erasure, explain, grant, group, heal,
-    invite, key, kv, leader, lease, list, locate, login, mkdir, mv, node, placement, rebalance, replication, scrub,
-    search, share, snapshot, stat, status, sync, tier, top, trash, update, upload, user, versions, watch, webhook,
+    invite, key, kv, leader, lease, list, locate, login, mkdir, mv, node, placement, quota, rebalance, replication,
+    scrub, search, share, snapshot, stat, status, sync, tier, top, trash, update, upload, user, versions, watch,
+    webhook,
 };
 use context::Context;
 use futures::future::BoxFuture;
@@ -104,6 +105,8 @@ pub enum Command {
     User(user::Verb),
     #[command(subcommand)]
     Bucket(bucket::Verb),
+    #[command(subcommand)]
+    Quota(quota::Verb),
     #[command(subcommand)]
     Group(group::Verb),
     #[command(subcommand)]
@@ -164,6 +167,7 @@ const fn changes_something(command: &Command) -> bool {
         | Command::Versions(versions::Verb::List { .. })
         | Command::Snapshot(snapshot::Verb::List { .. } | snapshot::Verb::Diff(_))
         | Command::Bucket(bucket::Verb::List)
+        | Command::Quota(quota::Verb::List { .. })
         | Command::Group(group::Verb::List { .. })
         | Command::Grant(grant::Verb::List { .. } | grant::Verb::Explain { .. })
         | Command::Key(key::Verb::List { .. })
@@ -274,6 +278,7 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Whoami => user::whoami(context).await,
         Command::User(verb) => user::run(context, verb).await,
         Command::Bucket(verb) => bucket::run(context, verb).await,
+        Command::Quota(verb) => quota::run(context, verb).await,
         Command::Group(verb) => group::run(context, verb).await,
         Command::Grant(verb) => grant::run(context, verb).await,
         Command::Key(verb) => key::run(context, verb).await,

@@ -38,6 +38,8 @@ declare_handles! {
     snapshots -> Snapshots;
     /// Buckets and their configuration.
     buckets -> Buckets;
+    /// The [quotas](crate::quotas) of directories and buckets.
+    quotas -> Quotas;
     /// The administration of key-value stores. [`Client::open_store`] gives access to their keys.
     stores -> Stores;
 

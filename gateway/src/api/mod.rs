@@ -21,6 +21,7 @@ mod history;
 mod keys;
 mod locks;
 mod placement;
+mod quotas;
 mod shares;
 mod snapshots;
 mod status;
@@ -59,6 +60,7 @@ pub(crate) fn routes() -> OpenApiRouter<Gateway> {
         .routes(routes!(snapshots::restore_snapshot))
         .routes(routes!(buckets::list_buckets, buckets::create_bucket))
         .routes(routes!(buckets::change_bucket, buckets::delete_bucket))
+        .routes(routes!(quotas::list_quotas, quotas::change_quota))
         .routes(routes!(users::list_users, users::create_user))
         .routes(routes!(users::get_user_defaults, users::change_user_defaults))
         .routes(routes!(users::change_user, users::delete_user))

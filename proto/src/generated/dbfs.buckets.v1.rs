@@ -196,6 +196,63 @@ pub struct ConfigureBucketReply {
     #[prost(message, optional, tag = "1")]
     pub bucket: ::core::option::Option<Bucket>,
 }
+/// The quota of a directory or bucket. An absent limit or room means no limit.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PathQuota {
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    /// Whether the caller may not list `path`. The usage is then absent. A listing then omits the limits too, and the
+    /// reply to a change the room, because the two together would reveal the usage.
+    #[prost(bool, tag = "2")]
+    pub usage_hidden: bool,
+    #[prost(uint64, optional, tag = "3")]
+    pub limit_bytes: ::core::option::Option<u64>,
+    /// The current files. A bucket also counts its history, trash, snapshots and parts.
+    #[prost(uint64, optional, tag = "4")]
+    pub used_bytes: ::core::option::Option<u64>,
+    /// The bytes that the caller can add before this quota refuses. In a bucket, that includes the trash they may purge.
+    #[prost(uint64, optional, tag = "5")]
+    pub room_bytes: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "6")]
+    pub limit_files: ::core::option::Option<u64>,
+    /// The current files, without directories and their S3 markers.
+    #[prost(uint64, optional, tag = "7")]
+    pub used_files: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "8")]
+    pub room_files: ::core::option::Option<u64>,
+}
+/// An absent limit stays unchanged.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetPathQuotaRequest {
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    /// For a bucket, this is `BucketConfig.quota_bytes`.
+    #[prost(message, optional, tag = "2")]
+    pub bytes: ::core::option::Option<Limit>,
+    #[prost(message, optional, tag = "3")]
+    pub files: ::core::option::Option<Limit>,
+    /// Only checks the request, and returns the quota that would result.
+    #[prost(bool, tag = "4")]
+    pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListPathQuotasRequest {
+    /// `/` for all buckets.
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    /// Empty for the first page.
+    #[prost(string, tag = "2")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListPathQuotasReply {
+    /// At most 1000. May be empty even if more pages follow.
+    #[prost(message, repeated, tag = "1")]
+    pub quotas: ::prost::alloc::vec::Vec<PathQuota>,
+    /// Empty after the last page.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Snapshot {
     #[prost(string, tag = "1")]
@@ -422,6 +479,8 @@ crate::control::unary_service! {
     "dbfs.buckets.v1.Buckets", buckets_client::BucketsClient, buckets_server::{Buckets, BucketsServer};
     list_bucket_configs "/dbfs.buckets.v1.Buckets/ListBucketConfigs" (crate::buckets::v1::ListBucketConfigsRequest) -> crate::buckets::v1::ListBucketConfigsReply, is_idempotent: true;
     configure_bucket "/dbfs.buckets.v1.Buckets/ConfigureBucket" (crate::buckets::v1::ConfigureBucketRequest) -> crate::buckets::v1::ConfigureBucketReply, is_idempotent: false;
+    set_path_quota "/dbfs.buckets.v1.Buckets/SetPathQuota" (crate::buckets::v1::SetPathQuotaRequest) -> crate::buckets::v1::PathQuota, is_idempotent: false;
+    list_path_quotas "/dbfs.buckets.v1.Buckets/ListPathQuotas" (crate::buckets::v1::ListPathQuotasRequest) -> crate::buckets::v1::ListPathQuotasReply, is_idempotent: true;
     list_snapshots "/dbfs.buckets.v1.Buckets/ListSnapshots" (crate::buckets::v1::ListSnapshotsRequest) -> crate::buckets::v1::ListSnapshotsReply, is_idempotent: true;
     change_snapshot "/dbfs.buckets.v1.Buckets/ChangeSnapshot" (crate::buckets::v1::ChangeSnapshotRequest) -> crate::buckets::v1::ChangeSnapshotReply, is_idempotent: false;
     diff_snapshots "/dbfs.buckets.v1.Buckets/DiffSnapshots" (crate::buckets::v1::DiffSnapshotsRequest) -> crate::buckets::v1::DiffSnapshotsReply, is_idempotent: true;

@@ -23,7 +23,7 @@ pub struct Command {
     pub other_site_answers: ::core::option::Option<bool>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 263, 70, 63, 64, 65, 66, 90, 231, 67, 68, 71, 72, 73, 140, 100, 101, 150, 151, 170, 180, 181, 200, 201, 202, 210, 220, 225, 226, 240"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 44, 30, 31, 32, 33, 34, 35, 40, 41, 42, 43, 50, 60, 61, 62, 263, 70, 63, 64, 65, 66, 90, 231, 67, 68, 71, 72, 73, 400, 140, 100, 101, 150, 151, 170, 180, 181, 200, 201, 202, 210, 220, 225, 226, 240"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -122,6 +122,9 @@ pub mod command {
         ExpireObjects(super::ExpireObjects),
         #[prost(message, tag = "73")]
         ConfigureBucket(super::ConfigureBucket),
+        /// Since feature level 22.
+        #[prost(message, tag = "400")]
+        SetPathQuota(super::SetPathQuota),
         #[prost(message, tag = "140")]
         RequireEncryption(super::RequireEncryption),
         #[prost(message, tag = "100")]
@@ -579,6 +582,9 @@ pub struct UploadState {
     /// Remaining quota for this upload; absent: no limit.
     #[prost(uint64, optional, tag = "7")]
     pub size_max: ::core::option::Option<u64>,
+    /// See dbfs.ticket.v1.Upload. Since feature level 22.
+    #[prost(uint64, optional, tag = "400")]
+    pub directory_size_max: ::core::option::Option<u64>,
     #[prost(string, tag = "8")]
     pub refused_code: ::prost::alloc::string::String,
     #[prost(string, tag = "9")]
@@ -1063,6 +1069,18 @@ pub struct ConfigureBucket {
     #[prost(message, optional, tag = "6")]
     pub source: ::core::option::Option<super::super::audit::v1::Source>,
 }
+/// See dbfs.buckets.v1.SetPathQuotaRequest.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetPathQuota {
+    #[prost(message, optional, tag = "1")]
+    pub caller: ::core::option::Option<Caller>,
+    #[prost(string, tag = "2")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub bytes: ::core::option::Option<super::super::buckets::v1::Limit>,
+    #[prost(message, optional, tag = "4")]
+    pub files: ::core::option::Option<super::super::buckets::v1::Limit>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeSnapshot {
     #[prost(message, optional, tag = "1")]
@@ -1106,6 +1124,11 @@ pub struct SavedAttributes {
     pub deepest_below: u64,
     #[prost(uint64, tag = "8")]
     pub markers_below: u64,
+    /// The directory's quota. Since feature level 22.
+    #[prost(uint64, optional, tag = "400")]
+    pub limit_bytes: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "401")]
+    pub limit_files: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateBucket {

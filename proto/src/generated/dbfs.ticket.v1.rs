@@ -77,6 +77,10 @@ pub struct Upload {
     /// fits.
     #[prost(uint64, optional, tag = "4")]
     pub size_max: ::core::option::Option<u64>,
+    /// The size that the quotas of the directories above the file allow. Absent: no limit, or the uploader is a link.
+    /// Unlike `size_max`, it does not lower the allowance of `charged_to`, which other directories share.
+    #[prost(uint64, optional, tag = "400")]
+    pub directory_size_max: ::core::option::Option<u64>,
     /// For operators who inspect a chunk's header; at most 256 bytes.
     #[prost(string, tag = "5")]
     pub path_hint: ::prost::alloc::string::String,

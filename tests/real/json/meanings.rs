@@ -20,6 +20,7 @@ pub(super) fn of_all_types() -> Vec<Meanings> {
         of::<client::names::TrashItem>("trash list: "),
         of::<client::versions::FileVersion>("versions list: "),
         of::<client::changes::Change>("watch: "),
+        of::<client::quotas::PathQuota>("quota list: "),
         of::<client::snapshots::Snapshot>("snapshot list: "),
         of::<client::snapshots::Difference>("snapshot diff: "),
         of::<client::snapshots::SnapshotRestore>("snapshot restore: "),

@@ -44,7 +44,8 @@ If DST ends in /, it is a directory, and each source keeps its name in it. Other
 the source, even if a directory exists there. All moves are checked before the first one starts.
 
 Within a bucket, each source moves in one atomic step. Between buckets, each file is copied and then deleted, and a \
-directory is merged into an existing one. If such a move is interrupted, run the same command again.
+directory is merged into an existing one. Its quota follows if you may set it there. If such a move is \
+interrupted, run the same command again.
 
 Share links to a source end, and its grants stay at the old path. The command warns about both. Shares from the \
 console follow a move within the bucket.
@@ -142,7 +143,10 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     };
     let mut parts = match copies.count() {
         0 => BatchResult::new(context, "moved"),
-        _ => Box::pin(mv_between_buckets::run(context, &moves.client, &copies, args.replace, print)).await?,
+        _ => {
+            let leaving = moves.filter_by_bucket(false);
+            Box::pin(mv_between_buckets::run(context, &moves.client, &copies, leaving, args.replace, print)).await?
+        }
     };
     let renaming = context.shutdown.guard(Box::pin(rename_all(&moves, args.replace, &mut parts, print))).await;
     renaming.unwrap_or_else(|| Err(Failure::interrupted()))?;

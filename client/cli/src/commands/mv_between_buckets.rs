@@ -10,6 +10,7 @@ use common::path::RemotePath;
 use futures::TryFutureExt;
 use proto::error::ErrorCode;
 
+use crate::commands::quota;
 use crate::context::Context;
 use crate::output::failure::Failure;
 use crate::transfer::batch::BatchResult;
@@ -83,11 +84,13 @@ async fn may_move(client: &Client, path: &RemotePath) -> Result<bool, Failure> {
     Ok(own.is_none_or(|own| own.contains(Rights::READ) && own.contains(Rights::DELETE)))
 }
 
-/// Runs `plan`. `print` receives the old path and the new entry of each file, and of each created directory.
+/// Runs the `plan` of `roots`. `print` receives the old path and the new entry of each file, and of each created
+/// directory.
 pub(super) async fn run(
     context: &Context,
     client: &Client,
     plan: &CopyPlan,
+    roots: impl Iterator<Item = Result<(Entry, RemotePath), Failure>>,
     replace: bool,
     print: impl Fn(&RemotePath, &Entry) -> Result<(), Failure>,
 ) -> Result<BatchResult, Failure> {
@@ -109,10 +112,41 @@ pub(super) async fn run(
     }
     if parts.count_done() as u64 == plan.count() {
         plan.store_directory_times(context, client).await?;
+        for root in roots {
+            let (source, to) = root?;
+            if !source.is_file() {
+                Box::pin(move_quotas(context, client, &source.path, &to)).await?;
+            }
+        }
         let removing = context.shutdown.guard(Box::pin(remove_directories(context, client, plan, &mut parts))).await;
         removing.unwrap_or_else(|| Err(Failure::interrupted()))?;
     }
     Ok(parts)
+}
+
+/// Gives the copies of the directories at and below `from` their quotas. Warns if the caller may not set one.
+async fn move_quotas(context: &Context, client: &Client, from: &RemotePath, to: &RemotePath) -> Result<(), Failure> {
+    let quotas = match client.quotas().list(from).all().await {
+        // The supernodes of release 0.4.0 have no such quotas.
+        Err(error) if error.error_code() == ErrorCode::FeatureLevel || error.kind() == Kind::NotFound => return Ok(()),
+        quotas => quotas?,
+    };
+    for quota in quotas {
+        let below = quota.path.strip_prefix(from.as_str()).filter(|rest| rest.is_empty() || rest.starts_with('/'));
+        let Some(below) = below else { continue };
+        let target: RemotePath = format!("{to}{below}").parse()?;
+        match client.quotas().adopt(&target, quota.limit_bytes, quota.limit_files).await {
+            Err(error) if matches!(error.kind(), Kind::Denied | Kind::NotFound) => {
+                let name = context.console.name(target.as_str());
+                let lost = quota::describe(&quota);
+                context
+                    .console
+                    .warn(&format!("{name} had {lost}; setting it needs the right manage on its new parent"));
+            }
+            result => result?,
+        }
+    }
+    Ok(())
 }
 
 /// Moves a file, or creates a directory.

@@ -361,7 +361,7 @@ codes! {
     Output, Other, "The command cannot write to stdout.", "";
     OutputClosed, Ok, "The process that reads the output, such as `head`, exited first. The command exits silently.", "";
     OverReservation, Full, "The upload sent more bytes than the quota allowed when it began. \
-        Nothing was stored.", "`dbfs bucket list` shows what holds the space; free some, then upload the file again";
+        Nothing was stored.", "`dbfs quota list PATH` shows the limits; free space, then upload the file again";
     PageToken, Usage, "The page token does not belong to this listing.", "start the listing again";
     Panic, Other, "A server or this command panicked. This is always a bug.", "report it with the message and the log of the server";
     Part, Usage, "A part that the request names was not uploaded, was replaced, or is out of order.",
@@ -394,9 +394,9 @@ codes! {
     Published, Conflict, "The upload cannot be aborted, because its file is already published.", "delete the \
         file instead";
     PutShape, Usage, "The blocks of a chunk are inconsistent. The sender runs an incompatible version.", "";
-    Quota, Full, "The quota of the bucket or of its owner is exhausted. Earlier versions, unfinished uploads and \
-        strict trash count too.",
-        "see `dbfs bucket list`; delete files and run `dbfs trash empty /BUCKET`, or ask an administrator for a larger quota";
+    Quota, Full, "The write would exceed the quota of a directory, of the bucket or of its owner. The last two also \
+        count earlier versions, unfinished uploads and strict trash.",
+        "`dbfs quota list PATH` shows the limits; delete files, or ask the bucket's owner for more room";
     Range, Usage, "The requested byte range is outside the file.",
         "check the size of the file with a HEAD request";
     ReadOnly, Denied, "The path is in a snapshot, which cannot be changed or shared. Nothing was changed.",

@@ -209,6 +209,13 @@ const SHARING: &[Row] = &[
         change(bucket(all, name)).body(json!({"allowed_extensions": [name]})).with_list_probe("buckets", name)
     }),
     ("DELETE buckets/{name}", "NNNNDD++", |all, name| change(bucket(all, name)).with_list_probe("buckets", name)),
+    ("GET quotas", "N++fN+++", |all, name| {
+        all.team.change("PATCH quotas", json!({"path": directory(all, name), "limit_files": 5}));
+        read(format!("quotas?path={}", path(name)), "\"usage_hidden\":false")
+    }),
+    ("PATCH quotas", MANAGE, |all, name| {
+        change("quotas").body(json!({"path": directory(all, name), "limit_bytes": 9})).with_list_probe("quotas", name)
+    }),
     ("GET groups", "ffffDD++", |_, _| read("groups", "staff")),
     ("POST groups", ADMIN, |_, name| change("groups").body(json!({"name": name})).with_list_probe("groups", name)),
     ("PATCH groups/{name}", ADMIN, |all, name| {
@@ -281,6 +288,11 @@ fn path(name: &str) -> String {
 
 fn file(all: &Callers, name: &str) -> String {
     all.team.put(&path(name));
+    path(name)
+}
+
+fn directory(all: &Callers, name: &str) -> String {
+    all.team.change("POST directories", json!({"path": path(name)}));
     path(name)
 }
 

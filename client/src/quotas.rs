@@ -1,0 +1,123 @@
+//! The quotas of directories and buckets.
+//!
+//! A directory's quota limits the bytes and the number of the current files below it. A bucket's limit on bytes also
+//! counts its history, trash and snapshots. Users have their own quotas, which [`crate::handles::Users`] sets.
+
+use common::path::RemotePath;
+use proto::buckets::v1::{self as wire, Limit};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::error::Error;
+use crate::handles::Quotas;
+use crate::names::Pages;
+
+/// The limits and the usage of a directory or bucket.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct PathQuota {
+    /// The directory or bucket.
+    pub path: String,
+    /// The most bytes. Null if unlimited or hidden.
+    #[schema(required)]
+    pub limit_bytes: Option<u64>,
+    /// The size of the current files. A bucket also counts its trash, history and snapshots. Null if hidden.
+    #[schema(required)]
+    pub used_bytes: Option<u64>,
+    /// The bytes that the caller can add before this quota refuses. Null if unlimited.
+    #[schema(required)]
+    pub room_bytes: Option<u64>,
+    /// The most files. Null if unlimited or hidden.
+    #[schema(required)]
+    pub limit_files: Option<u64>,
+    /// The number of current files, without directories. Null if hidden.
+    #[schema(required)]
+    pub used_files: Option<u64>,
+    /// The files that can be added. Null if unlimited.
+    #[schema(required)]
+    pub room_files: Option<u64>,
+    /// Whether the caller may not list the path. A listing then has only the room, and a change only the limits.
+    pub usage_hidden: bool,
+}
+
+impl From<wire::PathQuota> for PathQuota {
+    fn from(quota: wire::PathQuota) -> Self {
+        Self {
+            path: quota.path,
+            limit_bytes: quota.limit_bytes,
+            used_bytes: quota.used_bytes,
+            room_bytes: quota.room_bytes,
+            limit_files: quota.limit_files,
+            used_files: quota.used_files,
+            room_files: quota.room_files,
+            usage_hidden: quota.usage_hidden,
+        }
+    }
+}
+
+/// New limits. One that is `None` stays unchanged, and one without a maximum is removed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct QuotaChange {
+    /// The limit on bytes.
+    pub bytes: Option<Limit>,
+    /// The limit on the number of files.
+    pub files: Option<Limit>,
+}
+
+impl Quotas<'_> {
+    /// Changes the limits of an existing directory or bucket. Files that exceed them stay.
+    ///
+    /// # Errors
+    /// `Denied` without the right `manage` at the directory's parent, or for a bucket unless the caller is an admin.
+    /// `NotFound`, `Conflict` for a file, `Full` for too many quotas in the bucket, `E_FEATURE_LEVEL` in an upgrade.
+    pub async fn set(self, path: &RemotePath, change: QuotaChange) -> Result<PathQuota, Error> {
+        self.send(path, change, false).await
+    }
+
+    /// Returns the quota that [`Quotas::set`] would leave, and changes nothing.
+    ///
+    /// # Errors
+    /// The same as for [`Quotas::set`].
+    pub async fn check(self, path: &RemotePath, change: QuotaChange) -> Result<PathQuota, Error> {
+        self.send(path, change, true).await
+    }
+
+    /// Gives a copy of a directory the limits of its original, except those that `path` already has.
+    ///
+    /// # Errors
+    /// The same as for [`Quotas::set`].
+    pub async fn adopt(self, path: &RemotePath, bytes: Option<u64>, files: Option<u64>) -> Result<(), Error> {
+        let own = self.list(path).find(|quota| quota.path == path.as_str()).await?;
+        let has_bytes = own.as_ref().is_some_and(|own| own.room_bytes.is_some());
+        let has_files = own.is_some_and(|own| own.room_files.is_some());
+        let to_limit = |max| Limit { max: Some(max) };
+        let change = QuotaChange {
+            bytes: bytes.filter(|_| !has_bytes).map(to_limit),
+            files: files.filter(|_| !has_files).map(to_limit),
+        };
+        if change != QuotaChange::default() {
+            self.set(path, change).await?;
+        }
+        Ok(())
+    }
+
+    /// Lists the quotas above, at and below `path` that the caller may see, by bucket and then by path.
+    pub fn list(self, path: &RemotePath) -> Pages<PathQuota> {
+        let client = self.0.clone();
+        let path = path.to_string();
+        Pages::new(move |page_token| {
+            let client = client.clone();
+            let request = wire::ListPathQuotasRequest { path: path.clone(), page_token };
+            async move {
+                let reply = client.read("list quotas", request).await?;
+                Ok((reply.quotas.into_iter().map(PathQuota::from).collect(), reply.next_page_token))
+            }
+        })
+    }
+
+    async fn send(self, path: &RemotePath, change: QuotaChange, dry_run: bool) -> Result<PathQuota, Error> {
+        let QuotaChange { bytes, files } = change;
+        let request = wire::SetPathQuotaRequest { path: path.to_string(), bytes, files, dry_run };
+        Ok(self.0.change("set quota", request).await?.into())
+    }
+}
