@@ -55,6 +55,7 @@ async fn sharing_is_recorded_without_secrets_and_survives_failover() {
     texts.push(key.script.exits(4, "-vv upload small /ann/shared/").err);
     ann.ok("grant remove /ann/shared --group team");
     ann.exits(4, "audit");
+    ann.exits(4, "user remove bob --yes");
 
     let before = wait_for_records(&admin, &key);
     check_filters(&admin, &key, &before);
@@ -149,6 +150,7 @@ fn wait_for_records(admin: &Actor, key: &Key) -> Vec<Value> {
         ("ann", "key.revoke", "ok", json!({"target": format!("key:{}", key.id)})),
         ("ann", "grant.remove", "ok", json!({"path": "/ann/shared", "target": "group:team"})),
         ("ann", "audit.read", "denied", json!({})),
+        ("ann", "user.remove", "denied", json!({})),
         ("bob", "login", "ok", json!({})),
         ("bob", "delete", "denied", json!({"path": "/ann/shared/small"})),
         ("bob", "download", "ok", json!({"path": "/ann/shared/large"})),

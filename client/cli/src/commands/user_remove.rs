@@ -5,6 +5,7 @@ use client::access::{AccessKey, Grant, Share};
 use client::buckets::BucketDetails;
 use client::kv::StoreInfo;
 use client::removal::{EndedMount, UserRemoval};
+use common::error::Kind;
 use common::units::ByteCount;
 use proto::account::REMOVED_NAME;
 use serde_json::json;
@@ -45,7 +46,16 @@ fn parse_heir(text: &str) -> Result<String, &'static str> {
 
 pub(super) async fn run(context: &Context, client: &Client, args: Args) -> Result<(), Failure> {
     let console = &context.console;
-    let plan = client.users().plan_removal(&args.name, args.give_to.as_deref()).await?;
+    let plan = match client.users().plan_removal(&args.name, args.give_to.as_deref()).await {
+        // The client denies a plan without an heir by itself. The supernodes must see the attempt, to audit it.
+        Err(error)
+            if error.kind() == Kind::Denied && args.give_to.is_none() && context.options.yes && !args.dry_run =>
+        {
+            client.users().remove(&args.name).await?;
+            return console.answer(&json!({ "name": args.name }), || format!("user {} removed", args.name));
+        }
+        planned => planned?,
+    };
     if args.dry_run {
         print_dry_run(console, &plan)?;
     }
