@@ -186,11 +186,12 @@ impl<'a> Adopter<'a> {
     }
 
     /// If the uploader was created after the backup, the bucket's owner takes their place. In a group's bucket, the
-    /// administrator does.
+    /// administrator does. An uploader with an heir stays the writer, because a writer has rights that an heir lacks.
     fn admit(&self, bucket: Bucket, origin: &Origin, leases: Leases<'_>) -> Result<Editor<'a>, ApplyError> {
         let owner = user::by_id(self.at.tables, bucket.owner)?.filter(|owner| !owner.is_group());
-        let uploader = user::by_id(self.at.tables, heirs::owner(self.at.tables, UserId::new(origin.user_id))?)?;
-        let user = uploader.or(owner).map_or(self.admin.id, |user| user.id);
+        let uploader = UserId::new(origin.user_id);
+        let is_known = heirs::owner_name(self.at.tables, uploader)?.is_some();
+        let user = if is_known { uploader } else { owner.map_or(self.admin.id, |owner| owner.id) };
         let timing =
             Timing { wall_millis: self.command.wall_millis, trash_keep_millis: self.command.trash_keep_millis };
         let writer = Writer::exempt_from_rights(self.at, bucket, user, timing)?.with_trash_period_min(TRASH_KEEP_MIN);

@@ -151,6 +151,26 @@ fn divergence_skips_the_lost_ids_and_recovers_their_files() {
 }
 
 #[test]
+fn neither_an_heir_nor_a_group_becomes_the_writer_of_an_adopted_file() {
+    use log::change_access::Change;
+
+    let mut group = TestGroup::new();
+    let leaver = group.user("bob").id;
+    let project = log::CreateBucket { name: "project".into(), owner: "group:lab".into(), quota_bytes: None };
+    let hand_over = log::HandOverUser { name: "bob".into(), heir: "ada".into() };
+    for change in [Change::CreateGroup("lab".into()), Change::CreateBucket(project), Change::HandOverUser(hand_over)] {
+        assert_eq!(group.change("root", change), "ok");
+    }
+    roll_back(&group);
+    let of_leaver = Origin { user_id: leaver.get(), ..origin_at(&group, 101, "/project/of-bob") };
+    let of_later_user = origin_at(&group, 102, "/project/other");
+    stage(&mut group, ALPHA, &[stored(&of_leaver, 10), stored(&of_later_user, 10)]);
+    assert_eq!(adopt(&mut group), ["101 /project/of-bob", "102 /project/other"]);
+    let writers = [101, 102].map(|id| version::referenced(&group.tables, VersionId::new(id)).unwrap().user);
+    assert_eq!(writers, [leaver, group.user("root").id]);
+}
+
+#[test]
 fn file_without_a_safe_path_goes_to_a_private_lost_and_found() {
     let mut group = TestGroup::new();
     group.put("ada", "/ada/file");
