@@ -119,7 +119,8 @@ impl<'a> Planner<'a> {
             return Err("the user does not exist yet, and needs a password_file");
         }
         if known.is_none() && self.buckets.insert(name.clone(), 0).is_some() {
-            return Err("a new user gets a bucket of the same name, but that bucket already exists");
+            return Err("a new user gets a bucket of the same name, but that bucket already exists; \
+                 if it is that of a removed user, delete this entry, or first run `dbfs user add`");
         }
         let (role, enabled) = known.map_or((Role::User, true), |known| (known.role, known.enabled));
         let new = Account { quota: self.current.defaults.quota, ..Account::default() };
