@@ -14,7 +14,7 @@ use crate::core::tense::{Series, Tense};
 use crate::files::read::list::listable;
 use crate::model::access::grant::prefix_of;
 use crate::model::access::past::PastRights;
-use crate::model::access::{heirs, rules, user};
+use crate::model::access::{heirs, rules};
 use crate::model::buckets::bucket;
 use crate::model::error::ApplyError;
 use crate::model::names::slot;
@@ -179,8 +179,7 @@ fn describe(
     let version = content.version();
     let row = version.map(|id| version::by_id(connection, id)).transpose()?.flatten();
     let size_bytes = row.as_ref().map(|row| row.size_bytes);
-    let owner = row.map(|row| user::by_id(connection, heirs::owner(connection, row.user)?)).transpose()?.flatten();
-    let owner = owner.map(|user| user.name).unwrap_or_default();
+    let owner = row.map(|row| heirs::owner_name(connection, row.user)).transpose()?.flatten().unwrap_or_default();
     let is_lost = version.map(|id| loss::of_version(connection, id)).transpose()?.flatten().is_some();
     let hold = safeguard::find_hold(connection, Target::TrashItem(&item))?;
     let is_overdue = is_overdue(connection, &item, now)?;

@@ -7,6 +7,7 @@ use client::Client;
 use client::names::TrashItem;
 use common::path::RemotePath;
 use common::units::ByteCount;
+use proto::account::REMOVED_NAME;
 use serde::Serialize;
 
 use crate::output::console::Console;
@@ -51,7 +52,7 @@ pub(super) async fn print(console: &Console, client: &Client, paths: &[RemotePat
         .await?;
     }
     let row = |total: &Total| {
-        let user = console.name_out(total.user.as_deref().unwrap_or("(removed)"));
+        let user = console.name_out(total.user.as_deref().unwrap_or(REMOVED_NAME));
         vec![user, ByteCount::new(total.bytes).to_string(), total.files.to_string()]
     };
     console.list(&["USER", "SIZE", "FILES"], &totals.largest_first(), row)
