@@ -76,6 +76,31 @@ fn no_file_is_copied_until_its_bucket_has_a_place_in_the_target() {
 }
 
 #[test]
+fn buckets_of_groups_and_heirs_keep_their_owners() {
+    let mut source = Installation::start(SHAPE);
+    let admin = Actor::admin(&source);
+    std::fs::write(source.scratch().join("file"), "shared").unwrap();
+    admin.add_user(&source, "bob");
+    admin.ok("user remove bob --give-to admin --yes");
+    let bob = admin.add_user(&source, "bob");
+    admin.ok("group create lab");
+    admin.ok("group add lab bob");
+    admin.ok("bucket create project --owner group:lab");
+    bob.ok("upload file /project/file");
+    source.kill_all();
+
+    let target = Installation::start(SHAPE);
+    for _ in 0..2 {
+        target.run(["salvage", source.data().to_str().unwrap(), "--to", "local:/"]).ok();
+    }
+    let owners = json!([["admin", "admin"], ["bob", "admin"], ["bob-2", "bob"], ["project", "group:lab"]]);
+    assert_eq!(fields(target.run(["bucket", "list", "--json"]), &["name", "owner"]), owners);
+    assert_eq!(fields(target.run(["user", "list", "--json"]), &["name"]), json!([["admin"], ["bob"]]));
+    assert_eq!(fields(target.run(["group", "list", "--json"]), &["name", "members"]), json!([["lab", ["bob"]]]));
+    assert_eq!(Actor::admin(&target).ok("cat /project/file"), "shared");
+}
+
+#[test]
 fn pre_release_data_is_migrated_despite_a_crash() {
     let (source, target) = (StoppedInstallation::pre_release(), Installation::start(SHAPE));
     salvage(&target, &source, &["-n"]).ok();

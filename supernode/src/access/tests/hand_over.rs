@@ -74,6 +74,30 @@ fn heir_gets_buckets_and_files_but_no_credentials() {
 }
 
 #[test]
+fn heir_of_a_member_owns_the_files_in_the_bucket_of_a_group_without_access() {
+    let mut group = TestGroup::new();
+    ok(group.change("root", Change::CreateGroup("lab".into())));
+    ok(group.set_member("lab", "bob", true));
+    let project = log::CreateBucket { name: "project".into(), owner: "group:lab".into(), quota_bytes: None };
+    ok(group.change("root", Change::CreateBucket(project)));
+    group.put("bob", "/project/data");
+    group.put("bob", "/project/old");
+    ok(group.delete("bob", "/project/old", false));
+    let upload = group.open("bob", "/project/late");
+    assert_eq!(hand_over(&mut group, "bob", "group:lab"), "E_USER_NOT_FOUND");
+    assert_eq!(hand_over(&mut group, "group:lab", "ada"), "E_USER_NOT_FOUND");
+
+    ok(group.set_quota(0));
+    ok(hand_over(&mut group, "bob", "ada"));
+    assert_eq!(group.publish(upload, 100), "E_DENIED");
+    assert!(group.stat("/project/data").is_err());
+    assert_ne!(group.restore("ada", group.newest_trash(), "", ""), "ok");
+    ok(group.set_member("lab", "ada", true));
+    assert_eq!(["/project", "/project/data"].map(|path| owner(&group, path)), ["group:lab", "ada"]);
+    group.check_accounts();
+}
+
+#[test]
 fn heir_of_an_heir_is_one_lookup_away() {
     let mut group = TestGroup::new();
     add_writer(&mut group, "cho");

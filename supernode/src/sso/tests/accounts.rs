@@ -52,6 +52,21 @@ fn new_user_gets_the_default_quota_unless_the_login_has_one() {
     assert_eq!(["early", "late", "own"].map(|name| bench.user(name).quota_bytes), [None, Some(5), Some(9)]);
 }
 
+#[test]
+fn login_without_the_claim_ends_access_to_the_bucket_of_the_group() {
+    let mut bench = TestGroup::new();
+    assert_eq!(groups_after_login(&mut bench, "zoe", &["lab"]), ["lab"]);
+    let project = log::CreateBucket { name: "project".into(), owner: "group:lab".into(), quota_bytes: None };
+    assert_eq!(bench.change("root", Change::CreateBucket(project)), "ok");
+    bench.put("zoe", "/project/data");
+    let upload = bench.open("zoe", "/project/late");
+
+    assert!(groups_after_login(&mut bench, "zoe", &[]).is_empty());
+    assert_eq!(bench.publish(upload, 100), "E_NOT_FOUND");
+    assert_eq!(bench.try_put("zoe", "/project/more", 1), "E_NOT_FOUND");
+    bench.check_accounts();
+}
+
 fn groups_after_login(bench: &mut TestGroup, name: &str, claimed: &[&str]) -> Vec<String> {
     let login = login(bench, name, name, claimed);
     assert_eq!(run(bench, login), name);

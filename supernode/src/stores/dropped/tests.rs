@@ -6,7 +6,7 @@ use proto::names_log::v1::command::Body as Command;
 use proto::names_log::v1::recovery::Step;
 use proto::rights::Rights;
 
-use crate::machine::fixture::{ALPHA, TestGroup};
+use crate::machine::fixture::{ALPHA, TestGroup, ok};
 use crate::model::access::grant;
 use crate::model::buckets::{dropped_store, kv_store};
 use crate::model::counter::LOCATIONS_IN_DOUBT;
@@ -61,6 +61,27 @@ fn drop_frees_the_name_and_restore_returns_the_grants() {
     assert_eq!(grant::find(&group.tables, "/old/", group.user("bob").id).unwrap().unwrap().rights, Rights::ALL);
     assert_eq!(group.try_put("ada", "/old/file", 1), "E_KV_BUCKET");
     assert!(!expires_after(&mut group, WINDOW_MILLIS));
+    group.check_accounts();
+}
+
+#[test]
+fn only_members_with_manage_drop_and_restore_the_store_of_a_group() {
+    let mut group = TestGroup::new();
+    ok(group.change("root", Change::CreateGroup("lab".into())));
+    ok(group.set_member("lab", "ada", true));
+    ok(create(&mut group, log::CreateStore { owner: "group:lab".into(), ..store("db", 7) }));
+    let owner = group.bucket("db").owner;
+    ok(group.grant("root", "/db", "bob", Rights::ALL));
+    assert_eq!(["ada", "bob"].map(|user| drop_store(&mut group, user, "db")), ["E_KV_STORE_NOT_FOUND"; 2]);
+    assert_eq!(group.change("root", Change::DeleteGroup("lab".into())), "E_GROUP_OWNS_BUCKETS");
+
+    ok(group.grant("root", "/db", "ada", Rights::MANAGE));
+    ok(drop_store(&mut group, "ada", "db"));
+    ok(group.set_member("lab", "ada", false));
+    assert_eq!(["ada", "bob"].map(|user| restore(&mut group, user, "db")), ["E_KV_STORE_NOT_FOUND"; 2]);
+    ok(group.set_member("lab", "ada", true));
+    ok(restore(&mut group, "ada", "db"));
+    assert_eq!(group.bucket("db").owner, owner);
     group.check_accounts();
 }
 
