@@ -118,10 +118,7 @@ pub(super) fn begin(
         }
         _ if to == original => {}
         PathLookup::Nothing { .. } => {
-            let parent = asked.path.rsplit_once('/').unwrap_or_default().0;
-            let directory =
-                entry_at(at.tables, bucket, View::of(source), parent)?.and_then(|it| it.content.directory());
-            let former = FormerPlace { path: original.as_str(), directory };
+            let former = FormerPlace { path: original.as_str(), past: Past::Snapshot(View::of(source)) };
             target.check_restored(former, || amount_of(at.tables, View::of(source), content))?;
             target.check_room_for(content, totals_of(at.tables, View::of(source), content)?)?
         }

@@ -22,6 +22,7 @@ use crate::core::tense::Tense;
 use crate::model::access::rules;
 use crate::model::error::ApplyError;
 use crate::model::mounts::registration::is_share_link;
+use crate::model::names::former::{self, Past};
 use crate::model::names::slot::Slot;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::quotas::table::{self, Ancestry};
@@ -36,8 +37,8 @@ use crate::model::write::writer::Writer;
 #[derive(Clone, Copy)]
 pub(crate) struct FormerPlace<'a> {
     pub(crate) path: &'a str,
-    /// The directory that contained it, which may have been renamed since.
-    pub(crate) directory: Option<DirectoryId>,
+    /// When it had that path. Its directories may have moved since, both into and out of a limited one.
+    pub(crate) past: Past,
 }
 
 /// The amount that a version of `size_bytes` adds at `slot`.
@@ -70,23 +71,27 @@ impl Authorized<'_> {
         Ok(Charges::new(quotas, if sees_replaced { freed } else { Amount { bytes: 0, ..freed } }))
     }
 
-    /// The quotas at and above `directory`, without those that content from `former` is already inside of.
+    /// The quotas at and above `directory`, without those that content from `place` is already inside of.
     fn quotas_entered(
         &self,
         directory: DirectoryId,
-        former: Option<FormerPlace<'_>>,
+        place: Option<FormerPlace<'_>>,
     ) -> rusqlite::Result<Vec<DirectoryQuota>> {
         let tables = self.at.tables;
         let mut quotas = table::above(tables, self.bucket.id, directory)?;
-        let Some(former) = former.filter(|_| !quotas.is_empty()) else { return Ok(quotas) };
-        let ancestry = former.directory.map(|id| Ancestry::of(tables, id)).transpose()?;
+        let Some(place) = place else { return Ok(quotas) };
         quotas.retain(|quota| {
-            let was_inside = directory_quota::contains(&quota.path, former.path)
-                || ancestry.as_ref().is_some_and(|ancestry| ancestry.contains(quota.directory));
             // A restore in steps brings back a directory with its quota first, and then the content.
             let is_restored_too = directory_quota::contains(self.written_path.as_str(), &quota.path);
-            !was_inside && !is_restored_too
+            !is_restored_too && !directory_quota::contains(&quota.path, place.path)
         });
+        if quotas.is_empty() {
+            return Ok(quotas);
+        }
+        let parent = place.path.rsplit_once('/').unwrap_or_default().0;
+        let names = Vec::from_iter(parent.split('/').skip(2));
+        let originals = former::originals(tables, &self.bucket, &names, place.past)?;
+        quotas.retain(|quota| !originals.iter().flatten().any(|original| original.id == Some(quota.directory)));
         Ok(quotas)
     }
 

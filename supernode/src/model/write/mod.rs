@@ -60,7 +60,7 @@ mod relink;
 pub(crate) mod rename;
 pub(crate) mod restore;
 pub(crate) mod restore_content;
-mod restore_parents;
+pub(crate) mod restore_parents;
 mod saves;
 mod set_metadata;
 mod versioning;

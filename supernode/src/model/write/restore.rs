@@ -81,7 +81,7 @@ impl Editor<'_> {
             }
             Content::Version(_) => self.restrictions()?.check_name(to).map(|()| None)?,
         };
-        let former = FormerPlace { path: trashed.path, directory: Some(trashed.item.directory) };
+        let former = FormerPlace { path: trashed.path, past: Past::Trash(trashed.item.id) };
         target.check_restored(former, || match content {
             Content::Version(id) => Ok(Amount::file(version::referenced(tables, id)?.size_bytes)),
             Content::Directory(id) => quotas::table::usage(tables, id),

@@ -369,7 +369,7 @@ impl Step<'_> {
             return Ok(Visit::Missing);
         }
         let target = self.target.authorize_other(by_key::key_path(&bucket.name, &key)?, Rights::WRITE)?;
-        let former = Some(FormerPlace { path: &former_path, directory: None });
+        let former = Some(FormerPlace { path: &former_path, past: Past::Trash(self.series.trash_id) });
         let new = NewVersion { size_bytes: source.size_bytes, former, ..NewVersion::default() };
         let mut admitted = target.offer(new)?.admit_at_key(&key)?;
         admitted.editor = admitted.editor.restoring(past)?;

@@ -5,6 +5,7 @@ use consensus::level_of_tables;
 use proto::access_rule::stored;
 use proto::names_log::v1::MetadataList;
 use raft_server::row::unreadable;
+use rusqlite::Connection;
 
 use crate::core::directory_quota::Limits;
 use crate::core::update::{to_log, to_map};
@@ -18,6 +19,14 @@ use crate::model::versions::version::Version;
 use crate::model::write::editor::Editor;
 use crate::model::{levels, quotas};
 
+/// When `row` left its path, if it is in the history or the trash.
+pub(crate) fn past_of(tables: &Connection, row: &Version) -> rusqlite::Result<Option<Past>> {
+    Ok(match history::by_version(tables, row.id)? {
+        Some(record) => Some(Past::History(record.sequence)),
+        None => (row.trash_id != 0).then_some(Past::Trash(row.trash_id)),
+    })
+}
+
 impl Editor<'_> {
     /// An editor whose new entries return from the `past`.
     pub(crate) fn restoring(&self, past: Past) -> rusqlite::Result<Self> {
@@ -28,11 +37,7 @@ impl Editor<'_> {
 
     /// An editor that restores `row` to its own path, if it is in the history or the trash.
     pub(crate) fn restoring_version(&self, row: &Version) -> rusqlite::Result<Self> {
-        match history::by_version(self.at.tables, row.id)? {
-            Some(record) => self.restoring(Past::History(record.sequence)),
-            None if row.trash_id != 0 => self.restoring(Past::Trash(row.trash_id)),
-            None => Ok(self.clone()),
-        }
+        past_of(self.at.tables, row)?.map_or_else(|| Ok(self.clone()), |past| self.restoring(past))
     }
 
     /// Gives attributes to the new directories that lead from `above` to `innermost`: their own in a restore, or else

@@ -22,6 +22,7 @@ use crate::model::write::copy::{find_replaced, target_key};
 use crate::model::write::directory_room::FormerPlace;
 use crate::model::write::entry_grants::{Restored, Resumption};
 use crate::model::write::new_version::NewVersion;
+use crate::model::write::restore_parents::past_of;
 
 pub(super) fn by_key(request: Request<'_>, copy: &CopyObject) -> Result<Outcome, ApplyError> {
     let Request { at, caller, change, .. } = request;
@@ -40,7 +41,8 @@ pub(super) fn by_key(request: Request<'_>, copy: &CopyObject) -> Result<Outcome,
     };
     loss::require_content(at.tables, source.id, from.as_str())?;
     let restored = restored_moment(request, copy.source_key == change.key, Some(source.id.get()))?;
-    let former = restored.map(|_| FormerPlace { path: from.as_str(), directory: None });
+    let left = if restored.is_some() { past_of(at.tables, &source)? } else { None };
+    let former = left.map(|past| FormerPlace { path: from.as_str(), past });
     let new = NewVersion { former, ..request.new_version(source.size_bytes) };
     let mut admitted = target.offer(new)?.admit_at_key(&change.key)?;
     if copy.source_key == change.key {
@@ -74,8 +76,8 @@ pub(super) fn by_path(request: Request<'_>, copy: &CopyFile) -> Result<Outcome, 
     }
     let source = find_readable(at.tables, caller, &of_source, &from, copy.from_version)?;
     loss::require_content(at.tables, source.id, from.as_str())?;
-    let is_earlier = copy.from_version.is_some() && past::moment_of(at.tables, source.id)?.is_some();
-    let former = is_earlier.then_some(FormerPlace { path: from.as_str(), directory: None });
+    let left = if copy.from_version.is_some() { past_of(at.tables, &source)? } else { None };
+    let former = left.map(|past| FormerPlace { path: from.as_str(), past });
     let candidate = target.offer(NewVersion { former, ..request.new_version(source.size_bytes) })?;
     let mut admitted = match target_key(&target, &of_source.bucket, &from, &source)? {
         Some(key) => {

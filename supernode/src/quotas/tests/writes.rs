@@ -104,6 +104,22 @@ const ROWS: &[Row] = &[
     adding("restore of a file", |group, size| restore_into_project(group, size, "/ada/out/x", "")),
     adding("restore of a directory", |group, size| restore_into_project(group, size, "/ada/out", "")),
     adding("restore of a part", |group, size| restore_into_project(group, size, "/ada/out", "/ada/out/x")),
+    adding("restore into the file's moved directory", |group, size| {
+        put_outside(group, size);
+        ok(group.delete("ada", "/ada/out/x", false));
+        let item = group.newest_trash();
+        ok(group.rename("ada", "/ada/out", "/ada/p/out", false));
+        group.restore("ada", item, "", "/ada/p/out/x")
+    }),
+    adding("restore from a snapshot into the file's moved directory", |group, size| {
+        put_outside(group, size);
+        group.snapshot("s");
+        ok(group.delete("ada", "/ada/out/x", false));
+        ok(group.rename("ada", "/ada/out", "/ada/p/out", false));
+        let code = code(group.begin_restore("s", "out/x", "/ada/p/out/x"));
+        group.maintain_snapshots();
+        code
+    }),
     adding("restore of a version", |group, size| {
         group.enable_versioning();
         let version = put_outside(group, size);
@@ -211,6 +227,35 @@ fn trash_takes_no_room_and_returns_beyond_the_limit() {
     ok(group.rename("ada", "/ada/p", "/ada/q", false));
     ok(group.restore("ada", item, "", "/ada/q/elsewhere"));
     assert_eq!(group.byte_quotas(), ["/ada/q 160/100"]);
+}
+
+#[test]
+fn directory_that_was_deleted_file_by_file_brings_in_only_what_fits() {
+    let mut group = with_project();
+    put_outside(&mut group, 41);
+    for path in ["/ada/out/x", "/ada/out"] {
+        ok(group.delete("ada", path, false));
+    }
+    let item = group.newest_trash();
+    // The first step restores the empty directory.
+    for expected in ["ok", "E_QUOTA"] {
+        assert_eq!(group.restore("ada", item, "", "/ada/p/new"), expected);
+        assert_eq!(group.byte_quotas(), ["/ada/p 60/100"]);
+    }
+    ok(group.delete("ada", "/ada/p/f", false));
+    ok(group.restore("ada", item, "", "/ada/p/new"));
+    assert_eq!(group.byte_quotas(), ["/ada/p 41/100"]);
+}
+
+#[test]
+fn earlier_version_stays_inside_its_directory_after_a_rename() {
+    let mut group = with_project();
+    group.enable_versioning();
+    let earlier = group.put_small("ada", "/ada/p/f", &[1; 50]).get();
+    group.put_small("ada", "/ada/p/f", &[1; 100]);
+    ok(group.rename("ada", "/ada/p", "/ada/q", false));
+    group.copy_file("/ada/p/f", Some(earlier), "/ada/q/g").unwrap();
+    assert_eq!(group.byte_quotas(), ["/ada/q 150/100"]);
 }
 
 #[test]
