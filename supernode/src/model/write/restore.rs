@@ -10,7 +10,6 @@ use crate::core::node::{Content, NameIn};
 use crate::core::refusal::Refusal;
 use crate::core::tense::Series;
 use crate::model::access::by_key;
-use crate::model::apply_context::ApplyContext;
 use crate::model::error::ApplyError;
 use crate::model::fields::{check_entries, exists, parse_path};
 use crate::model::names::former::Past;
@@ -88,7 +87,7 @@ impl Editor<'_> {
         })?;
         let slot = match target_key(target, &parse_path(trashed.path)?, content, part)? {
             Some(key) => by_key::authorize_key(tables, target.caller, &self.bucket, &key)?,
-            None => free_slot(target, content)?,
+            None => free_slot(target, content, to.as_str() == trashed.path)?,
         };
         if matches!(content, Content::Version(_)) && slot.current.is_some() {
             return Err(already_exists(&parse_path(&slot.path())?));
@@ -179,13 +178,13 @@ fn target_key(
 }
 
 /// The slot at the target's path. A directory there is merged into `content`, after which no check can fail.
-fn free_slot(target: &Authorized<'_>, content: Content) -> Result<Slot, ApplyError> {
+fn free_slot(target: &Authorized<'_>, content: Content, is_in_place: bool) -> Result<Slot, ApplyError> {
     let to = &target.path;
     let found = match target.lookup()? {
         PathLookup::BelowFile(file) => return Err(Refusal::not_a_directory(&file).into()),
         PathLookup::File { .. } => return Err(already_exists(to)),
         PathLookup::Directory(existing) => {
-            merge(target.at, content, existing, to, target.wall_millis)?;
+            merge(target, content, existing, is_in_place)?;
             tree::lookup(target.at.tables, &target.bucket, to)?
         }
         nothing @ PathLookup::Nothing { .. } => nothing,
@@ -194,20 +193,25 @@ fn free_slot(target: &Authorized<'_>, content: Content) -> Result<Slot, ApplyErr
 }
 
 /// Moves the entries of the directory `existing` into the restored directory `content`, and removes `existing`. This is
-/// allowed only if an earlier partial restore created `existing` as a substitute for `content`.
+/// allowed only if an earlier partial restore created `existing` as a substitute for `content`, or if `existing` is at
+/// the original path and holds nothing but a quota. A member could not remove such a directory first.
 fn merge(
-    at: ApplyContext<'_>,
+    target: &Authorized<'_>,
     content: Content,
     existing: DirectoryId,
-    to: &RemotePath,
-    wall_millis: u64,
+    is_in_place: bool,
 ) -> Result<(), ApplyError> {
-    match content {
-        Content::Directory(id) if trash_merge::recreated(at.tables, id)? == Some(existing) => {
-            Ok(Merge::plan(at.tables, id, existing, to)??.run(at, wall_millis)?)
-        }
-        Content::Directory(_) | Content::Version(_) => Err(already_exists(to)),
+    let tables = target.at.tables;
+    let to = &target.path;
+    let Content::Directory(id) = content else { return Err(already_exists(to)) };
+    let may_merge = trash_merge::recreated(tables, id)? == Some(existing)
+        || (is_in_place
+            && quotas::table::is_limited(tables, target.bucket.id, existing)?
+            && tree::is_empty(tables, existing)?);
+    if !may_merge {
+        return Err(already_exists(to));
     }
+    Ok(Merge::plan(tables, id, existing, to)??.run(target.at, target.wall_millis)?)
 }
 
 fn already_exists(path: &RemotePath) -> ApplyError {

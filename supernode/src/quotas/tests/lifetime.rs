@@ -86,6 +86,20 @@ fn member_who_may_not_write_beside_the_directory_cannot_shed_its_quota() {
 }
 
 #[test]
+fn member_restores_the_earlier_of_two_deletions_of_her_directory() {
+    let mut group = with_project();
+    group.grant("ada", "/ada/p", "bob", Rights::ALL);
+    ok(group.delete("bob", "/ada/p", true));
+    let earlier = group.newest_trash();
+    ok(group.try_put("bob", "/ada/p/g", 1));
+    ok(group.delete("bob", "/ada/p", true));
+    ok(group.set_path_quota("ada", "/ada/p", Some(50), None));
+    ok(group.restore("bob", earlier, "", ""));
+    assert_eq!(group.byte_quotas(), ["/ada/p 60/50"]);
+    group.check_accounts();
+}
+
+#[test]
 fn metric_counts_the_live_directories_above_90_percent() {
     let mut group = with_project();
     let counts = [30, 31].map(|size| {
