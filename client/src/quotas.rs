@@ -3,8 +3,10 @@
 //! A directory's quota limits the bytes and the number of the current files below it. A bucket's limit on bytes also
 //! counts its history, trash and snapshots. Users have their own quotas, which [`crate::handles::Users`] sets.
 
+use common::error::Kind;
 use common::path::RemotePath;
 use proto::buckets::v1::{self as wire, Limit};
+use proto::error::ErrorCode;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -99,6 +101,32 @@ impl Quotas<'_> {
             self.set(path, change).await?;
         }
         Ok(())
+    }
+
+    /// Gives the copy `to` of the tree `from` its quotas, as [`Quotas::adopt`] does, for a move between buckets.
+    /// Returns those that the caller may not set, each with its new path. A bucket never gets the quota of a directory.
+    ///
+    /// # Errors
+    /// Those of [`Quotas::list`] and [`Quotas::set`], except `Denied` for a change and `NotFound`.
+    pub async fn adopt_tree(self, from: &RemotePath, to: &RemotePath) -> Result<Vec<PathQuota>, Error> {
+        let quotas = match self.list(from).all().await {
+            // The supernodes of release 0.4.0 have no such quotas.
+            Err(error) if error.error_code() == ErrorCode::FeatureLevel || error.kind() == Kind::NotFound => Vec::new(),
+            quotas => quotas?,
+        };
+        let mut refused = Vec::new();
+        for quota in quotas {
+            let below = quota.path.strip_prefix(from.as_str()).filter(|rest| rest.is_empty() || rest.starts_with('/'));
+            let target = below.and_then(|below| format!("{to}{below}").parse::<RemotePath>().ok());
+            let Some(target) = target.filter(|target| target.components().count() > 1) else { continue };
+            match self.adopt(&target, quota.limit_bytes, quota.limit_files).await {
+                Err(error) if matches!(error.kind(), Kind::Denied | Kind::NotFound) => {
+                    refused.push(PathQuota { path: target.to_string(), ..quota });
+                }
+                result => result?,
+            }
+        }
+        Ok(refused)
     }
 
     /// Lists the quotas above, at and below `path` that the caller may see, by bucket and then by path.

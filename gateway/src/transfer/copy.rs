@@ -250,6 +250,9 @@ impl Job {
         }
         self.store_directory_times().await;
         if deletes_source {
+            if self.items.iter().any(|item| item.version.is_none()) {
+                Box::pin(self.caller.quotas().adopt_tree(&self.from, &self.to)).await?;
+            }
             // Files come first, and then the directories, from the deepest.
             let rank = |item: &Item| item.version.is_none().then(|| Reverse(item.from.components().count()));
             self.items.sort_by_key(rank);

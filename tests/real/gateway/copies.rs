@@ -47,7 +47,11 @@ fn trees_are_copied_and_moved_within_and_between_buckets() {
     assert!(paths(web, "/copier-other/tree").is_empty());
     site.run("delete -r /copier-other/tree --yes").ok();
 
+    site.run("quota set /copier/tree/a 1GiB").ok();
     assert_eq!(post("move", request, 200)["path"], "/copier-other/tree");
+    let quotas = web.get("/api/v1/quotas?path=/copier-other/tree").expect(200).json()["items"].take();
+    let quotas = quotas.as_array().unwrap();
+    assert!(quotas.iter().any(|it| it["path"] == "/copier-other/tree/a" && it["limit_bytes"] == 1 << 30), "{quotas:?}");
     check("/copier-other/tree");
     web.get("/api/v1/stat?path=/copier/tree").expect(404);
     assert!(web.get("/api/v1/trash?path=/copier").text().contains("/copier/tree/a/large"));

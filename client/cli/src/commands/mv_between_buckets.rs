@@ -126,25 +126,10 @@ pub(super) async fn run(
 
 /// Gives the copies of the directories at and below `from` their quotas. Warns if the caller may not set one.
 async fn move_quotas(context: &Context, client: &Client, from: &RemotePath, to: &RemotePath) -> Result<(), Failure> {
-    let quotas = match client.quotas().list(from).all().await {
-        // The supernodes of release 0.4.0 have no such quotas.
-        Err(error) if error.error_code() == ErrorCode::FeatureLevel || error.kind() == Kind::NotFound => return Ok(()),
-        quotas => quotas?,
-    };
-    for quota in quotas {
-        let below = quota.path.strip_prefix(from.as_str()).filter(|rest| rest.is_empty() || rest.starts_with('/'));
-        let Some(below) = below else { continue };
-        let target: RemotePath = format!("{to}{below}").parse()?;
-        match client.quotas().adopt(&target, quota.limit_bytes, quota.limit_files).await {
-            Err(error) if matches!(error.kind(), Kind::Denied | Kind::NotFound) => {
-                let name = context.console.name(target.as_str());
-                let lost = quota::describe(&quota);
-                context
-                    .console
-                    .warn(&format!("{name} had {lost}; setting it needs the right manage on its new parent"));
-            }
-            result => result?,
-        }
+    for refused in client.quotas().adopt_tree(from, to).await? {
+        let name = context.console.name(&refused.path);
+        let lost = quota::describe(&refused);
+        context.console.warn(&format!("{name} had {lost}; setting it needs the right manage on its new parent"));
     }
     Ok(())
 }
