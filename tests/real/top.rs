@@ -7,10 +7,14 @@ use common::time::Clock;
 use dbfs_tests::{Caller, Installation, Ran, Shape, until};
 use serde_json::Value;
 
+use crate::gateway::web::Web;
+use crate::interfaces::s3::S3;
 use crate::rights::calls::PASSWORD;
 
 const HEAVY: &str = "user7";
 const FILE_BYTES: u64 = 48 << 20;
+/// Too large for an inline file, and far larger than any message.
+const CHUNKED_BYTES: usize = 2 << 20;
 
 /// Adds the user `name`, and logs in.
 fn add_user(installation: &Installation, name: &str) -> Caller {
@@ -78,4 +82,37 @@ fn heavy_reader_among_ten_users_is_named_during_her_read() {
     }
     reading.kill().unwrap();
     reading.wait().unwrap();
+}
+
+#[test]
+fn chunk_data_through_a_gateway_counts_for_the_address_of_its_client() {
+    let proxies = [("DBFS__GATEWAY__TRUSTED_PROXIES", r#"["127.0.0.1"]"#)];
+    let installation = Installation::start_with_gateways(Shape::SMALLEST, 1, &proxies);
+    let admin = installation.caller();
+    let key = admin.run(["--json", "key", "create"]).ok().json();
+    let s3 = S3::new(&installation.s3_url(0), "admin", &key);
+    let visitor = Web::new(&installation.gateway_url(0));
+    let web = visitor.with_key(&key);
+    web.send("PUT", "/api/v1/files/admin/file", vec![7; CHUNKED_BYTES]).expect(201);
+    let link = admin.run(["share", "--json", "/admin/file"]).ok().json();
+    let url = link["url"].as_str().unwrap();
+    let link_path = &url[url.find("/s/").unwrap()..];
+
+    // The gateway keeps one token and one pool of connections for the key, whatever the address.
+    until("each address to have its own download", || {
+        s3.send("GET", "file", &[("x-forwarded-for", "192.0.2.1".to_owned())], b"").expect(200);
+        web.with("x-forwarded-for", "192.0.2.2").get("/api/v1/files/admin/file").expect(200);
+        web.with("x-forwarded-for", "192.0.2.3").get("/dav/admin/file").expect(200);
+        visitor.with("x-forwarded-for", "192.0.2.4").get(link_path).expect(200);
+        let clients = top(&admin, "client");
+        let is_reader = |row: &&Value| row["read_bytes_per_second"].as_u64() > Some(CHUNKED_BYTES as u64 / 10);
+        let readers = clients["rows"].as_array().unwrap().iter().filter(is_reader);
+        let mut readers =
+            Vec::from_iter(readers.map(|row| format!("{} {}", row["user"], row["name"]).replace('"', "")));
+        readers.sort();
+        let id = key["access_key_id"].as_str().unwrap();
+        let mut expected = Vec::from_iter((1..=3).map(|host| format!("admin 192.0.2.{host} key {id}")));
+        expected.push(format!("admin 192.0.2.4 link {}", link["id"].as_str().unwrap()));
+        readers == expected
+    });
 }

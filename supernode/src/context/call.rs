@@ -263,7 +263,9 @@ where
     let of_handler = Arc::clone(&trail);
     let handler =
         |request| async move { handle(call?, request).await.inspect_err(|error| of_handler.record_if_denied(error)) };
-    let charged = (!is_from_server).then(|| Arc::clone(&trail));
+    // A node logs in for each of its Redis clients, and has counted that client's command under the client's address.
+    let is_from_client = !is_from_server && !Peer::of(&request).is_some_and(Peer::is_internal);
+    let charged = is_from_client.then(|| Arc::clone(&trail));
     let count = move |amounts| count_load(context, charged.as_deref(), subjects, amounts);
     let answer = context.dispatcher.serve_counted(lane, row.name, request, count, handler);
     Box::pin(async move {

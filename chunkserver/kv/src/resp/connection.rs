@@ -3,7 +3,6 @@
 //!
 //! Invariant (P10): requests and unsent replies are charged to the connection, and a stalled peer is disconnected.
 
-use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
@@ -160,10 +159,7 @@ impl Outbox {
         }
         // A pipelined command takes only microseconds, so the whole pipeline is counted at once.
         if amounts.requests > 0 {
-            let key = pipeline.caller.as_ref().map(|caller| caller.access.load_key).unwrap_or_default();
-            // The ticket has the address of this node, which has obtained it.
-            let address = session.slot.address().parse::<SocketAddr>().ok().map(|address| address.ip());
-            session.node.dispatcher.load.count(key.with_address(address), amounts);
+            session.node.dispatcher.load.count(session.load_key, amounts);
         }
         // Commands that need no I/O would otherwise keep the thread for a whole stream of pipelines.
         tokio::task::consume_budget().await;

@@ -2,10 +2,12 @@
 //!
 //! Invariant (P9): before authentication, only `AUTH`, `HELLO` and `QUIT` work.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use proto::kv::v1::Target;
+use proto::load::LoadKey;
 use server::admission::{Admission, busy};
 use server::slots::{ConnectionSlot, HeldBytes};
 
@@ -30,6 +32,8 @@ pub(super) struct Session {
     id: u64,
     name: Option<Bytes>,
     login: Option<Login>,
+    /// The account of the connection's load.
+    pub(super) load_key: LoadKey,
     transaction: Option<Transaction>,
     watches: Watches,
     pub(super) is_resp3: bool,
@@ -39,7 +43,9 @@ pub(super) struct Session {
 impl Session {
     pub(super) fn new(node: Arc<Node>, slot: Arc<ConnectionSlot>, logins: Admission, id: u64) -> Self {
         let (name, login, transaction, watches) = (None, None, None, Watches::default());
-        Self { node, slot, logins, id, name, login, transaction, watches, is_resp3: false, has_quit: false }
+        let address = slot.address().parse::<SocketAddr>().ok().map(|address| address.ip());
+        let load_key = LoadKey::default().with_address(address);
+        Self { node, slot, logins, id, name, login, load_key, transaction, watches, is_resp3: false, has_quit: false }
     }
 
     pub(super) fn is_authenticated(&self) -> bool {
@@ -281,6 +287,8 @@ impl Session {
             return Err(busy("this user has too many connections").into());
         }
         self.login = Some(login);
+        // The ticket has the address of this node, which has obtained it.
+        self.load_key = access.load_key.with_address(self.load_key.address());
         self.watches.clear();
         Ok(Reply::OK)
     }

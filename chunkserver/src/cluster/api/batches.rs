@@ -9,6 +9,7 @@ use common::error::Kind;
 use futures::future::join_all;
 use proto::error::{ErrorCode, RpcError};
 use proto::files::v1 as wire;
+use proto::load::Amounts;
 use proto::names::v1::Refusal;
 use proto::ticket::{Body, Purpose};
 use proto::{BATCHED_FILE_BYTES_MAX, ITEMS_PER_REQUEST_MAX};
@@ -69,14 +70,19 @@ async fn answer_each<Q: Item, R, O, F: Future<Output = Result<R, RpcError>>>(
     if items.len() > ITEMS_PER_REQUEST_MAX {
         return Err(invalid(&format!("a request may have at most {ITEMS_PER_REQUEST_MAX} items")));
     }
-    let answer = |item: Q| async move {
+    let answer = |position: usize, item: Q| async move {
         let ticket = cluster.verify_ticket(item.ticket())?;
+        // The call has counted for the first item. A gateway batches the items of all clients that share a login.
+        if position > 0 {
+            cluster.dispatcher.load.count(ticket.charged_key(), Amounts::REQUEST);
+        }
         if ticket.user_id != first.user_id || !item.is_small(&ticket) {
             return Err(invalid("a batch may contain only small files of one user"));
         }
         handler(Arc::clone(cluster), item, ticket).await
     };
-    let outcomes = join_all(items.into_iter().map(answer)).await.into_iter().map(|result| match result {
+    let answers = items.into_iter().enumerate().map(|(position, item)| answer(position, item));
+    let outcomes = join_all(answers).await.into_iter().map(|result| match result {
         Ok(reply) => outcome(Some(reply), None),
         Err(error) => outcome(None, Some(error.into())),
     });
