@@ -54,7 +54,7 @@ pub struct ActivityQuery {
     pub by: Grouping,
     /// The order of the rows.
     pub sort: Measure,
-    /// The most rows, from 1 to 1000.
+    /// The most rows, from 1 to 1000, and the most Unix users in each.
     pub limit: u32,
 }
 
@@ -113,6 +113,38 @@ pub struct ActivityRow {
     /// The load.
     #[serde(flatten)]
     pub rates: Rates,
+    /// The busiest Unix users of the row's mounts with `--allow-other`. They are no part of any sum.
+    pub unix_users: Vec<UnixUserActivity>,
+}
+
+/// The load of one Unix user, as mounts count it.
+#[derive(Clone, PartialEq, Debug, Serialize, ToSchema)]
+pub struct UnixUserActivity {
+    /// The id of the Unix user.
+    pub uid: u32,
+    /// The name on the mount's machine; null if it is unknown there.
+    pub name: Option<String>,
+    /// The calls that reach the mount, of which only some need a server.
+    pub requests_per_second: f64,
+    /// The content that the mount returns.
+    pub read_bytes_per_second: u64,
+    /// The content that the mount receives.
+    pub written_bytes_per_second: u64,
+}
+
+impl UnixUserActivity {
+    fn from_wire(row: wire::UnixUserRow) -> Self {
+        let wire::UnixUser { uid, name } = row.user.unwrap_or_default();
+        let name = (!name.is_empty()).then_some(name);
+        let Rates { requests_per_second, read_bytes_per_second, written_bytes_per_second } = row.amounts.into();
+        Self { uid, name, requests_per_second, read_bytes_per_second, written_bytes_per_second }
+    }
+
+    /// The three rates.
+    pub const fn rates(&self) -> Rates {
+        let Self { requests_per_second, read_bytes_per_second, written_bytes_per_second, .. } = *self;
+        Rates { requests_per_second, read_bytes_per_second, written_bytes_per_second }
+    }
 }
 
 /// Requests and bytes per second.
@@ -151,6 +183,7 @@ impl ActivityRow {
             mount_id: (row.mount_id != 0).then(|| format!("{:016x}", row.mount_id)),
             mount_point: present(row.mount_point),
             rates: row.amounts.into(),
+            unix_users: Vec::new(),
         };
         row.name = match by {
             Grouping::User => row.user.clone().unwrap_or_default(),
@@ -196,13 +229,19 @@ impl Monitoring<'_> {
     pub async fn activity(self, query: ActivityQuery) -> Result<Activity, Error> {
         let spec = CallSpec::member("get the load", self.0.0.supernodes()).within(ANSWER_WAIT_MAX);
         let reply = self.0.0.ask(spec, wire::GetLoadRequest::from(query)).await?;
+        let mut rows = Vec::from_iter(reply.rows.into_iter().map(|row| ActivityRow::from_wire(row, query.by)));
+        for unix_user in reply.unix_users {
+            let row =
+                rows.get_mut(unix_user.row as usize).ok_or_else(|| Error::protocol("a Unix user without a row"))?;
+            row.unix_users.push(UnixUserActivity::from_wire(unix_user));
+        }
         Ok(Activity {
             by: query.by,
             sort: query.sort,
             window: WINDOW,
             only_own: reply.is_own,
             total: reply.total.into(),
-            rows: reply.rows.into_iter().map(|row| ActivityRow::from_wire(row, query.by)).collect(),
+            rows,
             others: reply.others.into(),
             unattributed: reply.unattributed.into(),
             uncounted_servers: reply.uncounted_servers,

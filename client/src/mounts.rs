@@ -1,5 +1,6 @@
 //! The calls of `mounts.proto`, on which the mount is built.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use bytes::Bytes;
 use common::path::RemotePath;
 use futures::future::BoxFuture;
 
+use proto::load::v1::{GetUnixNamesRequest, ReportUnixUsersRequest};
 use proto::mounts::v1 as wire;
 use proto::names::v1::ResolveReply;
 
@@ -60,6 +62,30 @@ impl<'a> Mounts<'a> {
                 wire::Step::Renew => self.0.0.ask(spec, request).await,
                 wire::Step::Begin | wire::Step::End => self.0.change_with(spec, request).await,
             }
+        })
+    }
+
+    /// Reports the Unix users of a mount. A retry could count them twice, so there is none. Supernodes of release 0.4.0
+    /// get no request.
+    pub fn report_unix_users(self, request: ReportUnixUsersRequest) -> Reply<'a, ()> {
+        let spec = CallSpec::leader("report Unix users", self.0.0.supernodes());
+        let spec = CallSpec { give_up_after: Some(Duration::ZERO), of_group: false, ..spec };
+        Box::pin(async move {
+            if self.0.0.has_seen_new_level() {
+                self.0.0.ask(spec, request).await?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Returns the names of Unix users, by id, that the live mounts of `user` have reported. Only administrators learn
+    /// those of another user's mounts. If the supernodes cannot tell, there are none.
+    pub fn unix_names(self, user: &str) -> BoxFuture<'a, BTreeMap<u32, String>> {
+        let request = GetUnixNamesRequest { user: user.to_owned() };
+        Box::pin(async move {
+            let reply = self.0.ask_leader("get the names of Unix users", request).await;
+            let reply = reply.inspect_err(|error| tracing::debug!(%error, "cannot get the names of Unix users"));
+            reply.unwrap_or_default().users.into_iter().map(|user| (user.uid, user.name)).collect()
         })
     }
 

@@ -29,6 +29,7 @@ pub mod checksum;
 pub mod random;
 pub mod time;
 
+pub mod accounts;
 pub mod address;
 pub mod cache;
 pub mod disk;

@@ -10,7 +10,7 @@ use crate::snapshots;
 
 generated!(pub, "load");
 
-pub use v1::{Amounts, LoadKey};
+pub use v1::{Amounts, LoadKey, UnixUser};
 
 /// The period over which rates are averaged.
 pub const WINDOW: Duration = Duration::from_secs(5);
@@ -18,6 +18,18 @@ pub const WINDOW: Duration = Duration::from_secs(5);
 pub const RATE_SCALE: u64 = 1000;
 /// The most rows in one [`v1::GetLoadReply`].
 pub const ROWS_MAX: u32 = 1000;
+/// The most loads in one [`v1::ReportUnixUsersRequest`]. With the next two limits, it fits into 64 KiB.
+pub const UNIX_LOADS_MAX: usize = 200;
+/// The most names that one mount reports.
+pub const UNIX_NAMES_MAX: usize = 500;
+const UNIX_NAME_BYTES_MAX: usize = 64;
+
+/// Whether `name` may be reported for a [`UnixUser`]. It is safe to print, and unambiguous in `LOGIN/NAME`.
+pub fn is_unix_name(name: &str) -> bool {
+    (1..=UNIX_NAME_BYTES_MAX).contains(&name.len())
+        && !name.contains(|it: char| it.is_control() || it == '/')
+        && name.parse::<u32>().is_err()
+}
 
 /// The value of [`LoadKey::bucket`] for a path or the name of a bucket; 0 for `/`. A snapshot counts for its bucket.
 pub fn bucket_tag(path: &str) -> u64 {
@@ -108,6 +120,16 @@ mod tests {
         }
         assert_ne!(bucket_tag("lab"), bucket_tag("lab2"));
         assert_eq!([bucket_tag("/"), bucket_tag("")], [0, 0]);
+    }
+
+    #[test]
+    fn unix_name_is_short_printable_and_no_id() {
+        for name in ["ann", "LAB\\ann lee", "ann@example.org", "7of9"] {
+            assert!(is_unix_name(name), "{name}");
+        }
+        for name in ["", "1001", "a/b", "a\tb", "\u{1b}[2J", "a".repeat(UNIX_NAME_BYTES_MAX + 1).as_str()] {
+            assert!(!is_unix_name(name), "{name}");
+        }
     }
 
     #[test]

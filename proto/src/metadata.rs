@@ -131,10 +131,9 @@ fn time_in_list(list: &str) -> Option<i64> {
     parse_seconds(seconds)?.checked_add(nanos.parse().ok()?)
 }
 
-/// The Unix user that a value of [`UID`] names. An implied id names nobody: ordinary uploads inherit one, and a mount
-/// writes one for its own user.
+/// The Unix user that a value of [`UID`] names, as `ls -l` shows it in a mount without `--uid`.
 pub fn unix_user(uid: &str) -> Option<u32> {
-    uid.parse().ok().filter(|id| !uid.starts_with(IMPLIED_ID_PREFIX) && *id != u32::MAX)
+    uid.parse().ok().filter(|id| *id != u32::MAX)
 }
 
 /// Whether the entry `key` is wrong for a file that has received new, regular content.

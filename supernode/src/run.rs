@@ -213,6 +213,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         losses: WatchState::default(),
         peers: group_client(),
         load_surveys: LoadSurveys::new(group_client()),
+        unix_names: Default::default(),
         dispatcher: Dispatcher {
             clock: clock.clone(),
             random: seams.random.clone(),

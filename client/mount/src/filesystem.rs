@@ -19,6 +19,7 @@ use crate::registration::Registration;
 use crate::report::Space;
 use crate::servers::Servers;
 use crate::state::reliance::SessionId;
+use crate::unix_users::UnixUsers;
 
 /// A mounted directory. Its methods correspond to the requests of FUSE, and must run inside a tokio runtime.
 #[derive(Clone)]
@@ -39,6 +40,7 @@ pub struct Owners {
     pub(crate) delegator: Arc<Delegator>,
     pub(crate) names: Arc<NameCache>,
     pub(crate) files: Arc<OpenFiles>,
+    pub(crate) unix_users: UnixUsers,
 }
 
 impl Deref for Filesystem {
@@ -57,7 +59,9 @@ impl Filesystem {
         let delegator = Arc::new(Delegator::new(&context, &servers, &locks, &publisher));
         let names = Arc::new(NameCache::new(&context, &servers, &delegator));
         let files = Arc::new(OpenFiles::new(&context, &servers, &locks, &publisher));
-        let owners = Owners { context, servers, recovery, registration, locks, publisher, delegator, names, files };
+        let unix_users = UnixUsers::new(&context, &servers, &registration);
+        let owners =
+            Owners { context, servers, recovery, registration, locks, publisher, delegator, names, files, unix_users };
         Self { owners: Arc::new(owners), session: SessionId::default() }
     }
 

@@ -12,7 +12,7 @@
 //! |---|---|---|
 //! | kernel | `fuse` | the translation of requests and replies |
 //! | calls | `filesystem`, `calls`, `lifecycle` | the system calls, and the start and the end of a mount |
-//! | owners | `names`, `files`, `publish`, `upload`, `delegation`, `locks` | one job each, with private state |
+//! | owners | `names`, `files`, `publish`, `upload`, `delegation`, `locks`, `unix_users` | one job each, own state |
 //! | access | `context`, `servers`, `recovery`, `registration` | the locked state, requests, and the local disk |
 //! | state | `state`, `kernel` | the tree, the handles and the queue, without any request |
 //! | content | `data` | the bytes of a file, as changes over a stored version |
@@ -41,6 +41,7 @@ mod files;
 mod locks;
 mod names;
 mod publish;
+mod unix_users;
 mod upload;
 
 mod calls;

@@ -85,6 +85,7 @@ impl Filesystem {
             self.prune(),
             self.follow_losses(loss_changes),
             self.recovery.run(),
+            Box::pin(self.unix_users.run()),
             self.publisher.run(),
             self.delegator.run()
         );

@@ -27,6 +27,7 @@ pub(crate) struct Registration {
     servers: Arc<Servers>,
     validity: Mutex<Validity>,
     loss_changes: watch::Sender<u64>,
+    names_revision: watch::Sender<u64>,
 }
 
 impl Registration {
@@ -39,12 +40,18 @@ impl Registration {
     ) -> Self {
         let validity = Mutex::new(Validity::new(Duration::from_millis(reply.lease_millis), sent));
         let loss_changes = watch::Sender::new(reply.loss_changes);
-        Self { context: Arc::clone(context), servers: Arc::clone(servers), validity, loss_changes }
+        let names_revision = watch::Sender::new(reply.unix_names_revision);
+        Self { context: Arc::clone(context), servers: Arc::clone(servers), validity, loss_changes, names_revision }
     }
 
     /// Receives `RegisterReply.loss_changes` after every renewal, even if it is unchanged.
     pub(crate) fn watch_loss_changes(&self) -> watch::Receiver<u64> {
         self.loss_changes.subscribe()
+    }
+
+    /// Receives `RegisterReply.unix_names_revision` after every renewal, even if it is unchanged.
+    pub(crate) fn watch_names_revision(&self) -> watch::Receiver<u64> {
+        self.names_revision.subscribe()
     }
 
     /// `None` while other clients may take over the locks.
@@ -79,10 +86,11 @@ impl Registration {
         let request = wire::RegisterRequest { closed_removals, ..request };
         let attempt = || {
             let sent = self.context.moment();
-            client.mounts().register(request.clone()).map_ok(move |reply| (sent, reply.loss_changes)).boxed()
+            client.mounts().register(request.clone()).map_ok(move |reply| (sent, reply)).boxed()
         };
-        let (sent, loss_changes) = self.servers.call(attempt).await?;
-        self.loss_changes.send_replace(loss_changes);
+        let (sent, reply) = self.servers.call(attempt).await?;
+        self.loss_changes.send_replace(reply.loss_changes);
+        self.names_revision.send_replace(reply.unix_names_revision);
         self.validity.lock().record_renewal(sent, self.context.moment());
         Ok(())
     }

@@ -15,11 +15,14 @@ use super::scan_progress::ScanProgress;
 use crate::error::Error;
 use crate::handles::Files;
 
+/// The most owners for whom the names of Unix users are fetched, with one request each.
+const NAMED_OWNERS_MAX: usize = 20;
+
 /// The current files at or below a path that the caller may list. Each of the two lists covers all of them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct TreeUsage {
-    /// Largest first.
+    /// Largest first. An owner has no Unix users if all of them are implied, as with a personal mount.
     pub owners: Vec<OwnerUsage>,
     /// All bands, youngest first.
     pub ages: Vec<AgeUsage>,
@@ -29,7 +32,7 @@ pub struct TreeUsage {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct TreeUsagePage {
-    /// Largest first. Add up the pages by `user` and `uid`.
+    /// Largest first. Add up the pages by `user` and `uid`. Then ignore an owner's Unix users if all are `implied`.
     pub owners: Vec<OwnerUsage>,
     /// All bands, youngest first. Add up the pages by `min_days`.
     pub ages: Vec<AgeUsage>,
@@ -54,12 +57,23 @@ pub struct OwnerUsage {
     pub unix_users: Vec<UnixUserUsage>,
 }
 
+impl OwnerUsage {
+    fn has_explicit_unix_user(&self) -> bool {
+        self.unix_users.iter().any(|unix_user| !unix_user.implied)
+    }
+}
+
 /// The files of one Unix user, among those of an owner.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, ToSchema)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct UnixUserUsage {
     /// The id of the Unix user.
     pub uid: u32,
+    /// The name on the machines that serve the files; null if it is unknown.
+    #[schema(required)]
+    pub name: Option<String>,
+    /// Whether all these files have the id only from their directory, or as the default of a mount.
+    pub implied: bool,
     /// The total size of the files.
     pub bytes: u64,
     /// The number of the files.
@@ -97,7 +111,12 @@ impl Files<'_> {
             page_token = sums.add_page(self.fetch_sums(path, token).await?);
             on_progress(sums.progress);
         }
-        Ok(sums.into_usage())
+        let mut usage = sums.into_usage();
+        for owner in usage.owners.iter_mut().filter(|owner| !owner.has_explicit_unix_user()) {
+            owner.unix_users.clear();
+        }
+        self.name_unix_users(&mut usage.owners).await;
+        Ok(usage)
     }
 
     /// One page of [`Files::sum_tree`]. `page_token` is empty for the first page.
@@ -108,8 +127,22 @@ impl Files<'_> {
         let mut sums = Sums::default();
         let next_page_token = sums.add_page(self.fetch_sums(path, page_token).await?);
         let progress = sums.progress;
-        let TreeUsage { owners, ages } = sums.into_usage();
+        let TreeUsage { mut owners, ages } = sums.into_usage();
+        self.name_unix_users(&mut owners).await;
         Ok(TreeUsagePage { owners, ages, next_page_token, progress })
+    }
+
+    async fn name_unix_users(self, owners: &mut [OwnerUsage]) {
+        let mut named = 0;
+        for owner in owners {
+            if named < NAMED_OWNERS_MAX && owner.has_explicit_unix_user() {
+                named += 1;
+                let mut names = self.0.mounts().unix_names(&owner.user).await;
+                for unix_user in &mut owner.unix_users {
+                    unix_user.name = names.remove(&unix_user.uid);
+                }
+            }
+        }
     }
 
     async fn fetch_sums(self, path: &RemotePath, page_token: String) -> Result<wire::SumTreeReply, Error> {
@@ -129,12 +162,13 @@ struct Sums {
 impl Sums {
     /// Returns the token of the next page, if there is one.
     fn add_page(&mut self, page: wire::SumTreeReply) -> Option<String> {
-        for wire::OwnerSum { owner, unix_uid, files, bytes } in page.owners {
+        for wire::OwnerSum { owner, unix_uid, files, bytes, is_implied } in page.owners {
             let usage = self.owners.entry(owner).or_default();
             usage.bytes = usage.bytes.saturating_add(bytes);
             usage.files = usage.files.saturating_add(files);
             if let Some(uid) = unix_uid {
-                add_unix_user(&mut usage.unix_users, UnixUserUsage { uid, bytes, files });
+                let more = UnixUserUsage { uid, name: None, implied: is_implied, bytes, files };
+                add_unix_user(&mut usage.unix_users, more);
             }
         }
         for wire::AgeSum { min_days, max_days, files, bytes } in page.ages {
@@ -161,6 +195,7 @@ fn add_unix_user(all: &mut Vec<UnixUserUsage>, more: UnixUserUsage) {
     let at = all.partition_point(|known| known.uid < more.uid);
     match all.get_mut(at).filter(|known| known.uid == more.uid) {
         Some(known) => {
+            known.implied &= more.implied;
             known.bytes = known.bytes.saturating_add(more.bytes);
             known.files = known.files.saturating_add(more.files);
         }
@@ -174,7 +209,13 @@ mod tests {
 
     #[test]
     fn pages_add_up_and_an_owner_includes_the_unix_users() {
-        let sum = |owner: &str, unix_uid, bytes| wire::OwnerSum { owner: owner.to_owned(), unix_uid, files: 1, bytes };
+        let sum = |owner: &str, unix_uid, bytes| wire::OwnerSum {
+            owner: owner.to_owned(),
+            unix_uid,
+            files: 1,
+            bytes,
+            is_implied: unix_uid == Some(7),
+        };
         let page = wire::SumTreeReply {
             owners: vec![sum("ada", None, 4), sum("nas", None, 1), sum("nas", Some(8), 3), sum("nas", Some(7), 2)],
             ages: vec![wire::AgeSum { min_days: 0, max_days: None, files: 4, bytes: 10 }],
@@ -186,9 +227,12 @@ mod tests {
         assert_eq!(sums.add_page(wire::SumTreeReply { next_page_token: String::new(), ..page }), None);
         assert_eq!(sums.progress, ScanProgress { scanned_files: 8, total_files: Some(8) });
         let usage = sums.into_usage();
-        let unix_users =
-            vec![UnixUserUsage { uid: 8, bytes: 6, files: 2 }, UnixUserUsage { uid: 7, bytes: 4, files: 2 }];
+        let unix_users = vec![
+            UnixUserUsage { uid: 8, name: None, implied: false, bytes: 6, files: 2 },
+            UnixUserUsage { uid: 7, name: None, implied: true, bytes: 4, files: 2 },
+        ];
         assert_eq!(usage.owners[0], OwnerUsage { user: "nas".to_owned(), bytes: 12, files: 6, unix_users });
+        assert!(usage.owners[0].has_explicit_unix_user());
         assert_eq!(usage.owners[1].bytes, 8);
         assert_eq!(usage.ages, [AgeUsage { min_days: 0, max_days: None, bytes: 20, files: 8 }]);
     }

@@ -474,6 +474,10 @@ calls! { Gateways in gateway {
 calls! { Load in load {
     get_load(GetLoadRequest) = load::api::handle in clients,
         audit "status", public_read Users, secrets [], is_poll true;
+    report_unix_users(ReportUnixUsersRequest) = load::unix_users::report in lookups,
+        audit "status", public_read No, secrets [], is_poll true;
+    get_unix_names(GetUnixNamesRequest) = load::unix_users::get_names in clients,
+        audit "status", public_read No, secrets [];
 } }
 
 calls! { Webhooks in webhooks {

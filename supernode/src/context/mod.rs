@@ -110,6 +110,7 @@ pub(crate) struct Context {
     pub(crate) gateways: GatewayRegistry,
     pub(crate) caller_links: CallerLinks,
     pub(crate) load_surveys: LoadSurveys,
+    pub(crate) unix_names: memory::unix_names::ReportedNames,
     /// Guards the clusters and the sites of the machines.
     pub(crate) locations: Mutex<LocationMap>,
     /// Upload sessions that have no row yet.

@@ -12,8 +12,8 @@ use common::error::Kind;
 use common::ids::UserId;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
-use proto::load::v1::{GetLoadReply, GetLoadRequest, Grouping, KeyLoad, LoadRow, Measure};
-use proto::load::{Amounts, LoadKey, ROWS_MAX, bucket_tag};
+use proto::load::v1::{GetLoadReply, GetLoadRequest, Grouping, KeyLoad, LoadRow, Measure, MountUserLoad, UnixUserRow};
+use proto::load::{Amounts, LoadKey, ROWS_MAX, UnixUser, bucket_tag};
 use proto::mounts::v1::MountDescription;
 use proto::rights::Rights;
 use raft_server::row::NUMBER_MAX;
@@ -65,6 +65,8 @@ pub(super) fn read(
     rows.sort_by_key(|(_, amounts)| Reverse(rank(*amounts, request.sort())));
     rows.truncate(request.limit.min(ROWS_MAX) as usize);
     let others = rows.iter().fold(total.without(unattributed), |left, (_, amounts)| left.without(*amounts));
+    let positions: HashMap<&LoadRow, u32> = rows.iter().map(|(row, _)| row).zip(0..).collect();
+    let unix_users = viewer.unix_users(&survey.load.unix_users, &positions, request)?;
     Ok(GetLoadReply {
         total: Some(total),
         rows: rows.into_iter().map(|(row, amounts)| LoadRow { amounts: Some(amounts), ..row }).collect(),
@@ -72,6 +74,7 @@ pub(super) fn read(
         unattributed: Some(unattributed),
         uncounted_servers: survey.uncounted_servers.clone(),
         is_own: !viewer.sees_all,
+        unix_users,
     })
 }
 
@@ -83,6 +86,17 @@ const fn rank(amounts: Amounts, measure: Measure) -> [u64; 3] {
         Measure::Written => amounts.written_bytes,
     };
     [first, amounts.requests, amounts.bytes()]
+}
+
+/// Adds the `loads` of one mount. Its first reports of a user lack the name if the lookup is slow.
+fn add_unix_users(sums: &mut HashMap<UnixUser, Amounts>, loads: &[&MountUserLoad]) {
+    let named = loads.iter().filter_map(|load| load.user.as_ref()).filter(|user| !user.name.is_empty());
+    let named: HashMap<u32, &UnixUser> = named.map(|user| (user.uid, user)).collect();
+    for load in loads {
+        let Some(user) = &load.user else { continue };
+        let user = named.get(&user.uid).copied().unwrap_or(user);
+        *sums.entry(user.clone()).or_default() += load.amounts.unwrap_or_default();
+    }
 }
 
 /// The load by row. The rows have no amounts yet, and `None` stands for the unattributed load.
@@ -102,18 +116,58 @@ struct Viewer<'a> {
 }
 
 impl Viewer<'_> {
+    fn sees(&self, key: LoadKey) -> bool {
+        let is_own_key = self.caller.key.is_none_or(|own| own.login() == key.access_key);
+        self.sees_all || (key.user_id == self.caller.id.get() && is_own_key)
+    }
+
     fn filter(&self, loads: &[KeyLoad]) -> Loads {
-        let is_own = |key: &LoadKey| {
-            key.user_id == self.caller.id.get() && self.caller.key.is_none_or(|own| own.login() == key.access_key)
-        };
         let all = loads.iter().map(|load| (load.key.unwrap_or_default(), load.amounts.unwrap_or_default()));
-        all.filter(|(key, _)| self.sees_all || is_own(key)).collect()
+        all.filter(|(key, _)| self.sees(*key)).collect()
+    }
+
+    /// The Unix users of the mounts of the rows that have `positions`.
+    fn unix_users(
+        &self,
+        loads: &[MountUserLoad],
+        positions: &HashMap<&LoadRow, u32>,
+        request: GetLoadRequest,
+    ) -> rusqlite::Result<Vec<UnixUserRow>> {
+        let mut by_mount = HashMap::<LoadKey, Vec<&MountUserLoad>>::new();
+        for load in loads {
+            by_mount.entry(load.mount.unwrap_or_default()).or_default().push(load);
+        }
+        let mut by_row = BTreeMap::<u32, HashMap<UnixUser, Amounts>>::new();
+        for (mount, loads) in by_mount.into_iter().filter(|(mount, _)| self.sees(*mount)) {
+            let row = match request.by() {
+                Grouping::User => self.user_row(mount)?,
+                Grouping::Client | Grouping::Mount => Some(self.client_row(mount)?),
+                Grouping::Bucket => None,
+            };
+            if let Some(position) = row.and_then(|row| positions.get(&row).copied()) {
+                add_unix_users(by_row.entry(position).or_default(), &loads);
+            }
+        }
+        let mut rows = Vec::new();
+        for (row, users) in by_row {
+            let mut users = Vec::from_iter(users);
+            users.sort_by_key(|(user, amounts)| (Reverse(rank(*amounts, request.sort())), user.uid));
+            users.truncate(request.limit as usize);
+            for (user, amounts) in users {
+                rows.push(UnixUserRow { row, user: Some(user), amounts: Some(amounts) });
+            }
+        }
+        Ok(rows)
+    }
+
+    fn user_row(&self, key: LoadKey) -> rusqlite::Result<Option<LoadRow>> {
+        Ok(self.user_name(key)?.map(|user| LoadRow { user, ..LoadRow::default() }))
     }
 
     fn by_user(&self, loads: Loads) -> rusqlite::Result<Groups> {
         let mut groups = Groups::default();
         for (key, amounts) in loads {
-            groups.add(self.user_name(key)?.map(|user| LoadRow { user, ..LoadRow::default() }), amounts);
+            groups.add(self.user_row(key)?, amounts);
         }
         Ok(groups)
     }

@@ -22,7 +22,6 @@ use crate::model::mounts::registration::is_share_link;
 use crate::model::names::entry;
 use crate::model::names::summary::FileSummary;
 use crate::model::names::walk::{Step, WalkedFile};
-use crate::model::totals::Total;
 
 /// The ages at which the bands begin.
 const BAND_DAYS: [u32; 6] = [0, 7, 30, 90, 365, 3 * 365];
@@ -69,8 +68,8 @@ struct Sums {
     now_millis: i64,
     /// False for a share link, which learns no user names (P9).
     shows_owners: bool,
-    /// By writer and Unix user.
-    by_writer: BTreeMap<(UserId, Option<u32>), Total>,
+    /// By writer and Unix user. The sums have no `owner` yet.
+    by_writer: BTreeMap<(UserId, Option<u32>), OwnerSum>,
     ages: Vec<AgeSum>,
 }
 
@@ -92,9 +91,9 @@ impl Sums {
             band.bytes = band.bytes.saturating_add(file.size_bytes);
         }
         if self.shows_owners {
-            let total = self.by_writer.entry((file.writer, file.unix_uid)).or_default();
-            total.files += 1;
-            total.bytes = total.bytes.saturating_add(file.size_bytes);
+            let is_implied = file.is_uid_implied;
+            let one = OwnerSum { files: 1, bytes: file.size_bytes, is_implied, ..OwnerSum::default() };
+            add_to(self.by_writer.entry((file.writer, file.unix_uid)).or_default(), &one);
         }
     }
 
@@ -105,9 +104,7 @@ impl Sums {
         for ((writer, unix_uid), total) in self.by_writer {
             let owner = names.of_writer(writer)?.to_owned();
             let key = (owner.clone(), unix_uid);
-            let sum = owners.entry(key).or_insert(OwnerSum { owner, unix_uid, files: 0, bytes: 0 });
-            sum.files += total.files;
-            sum.bytes = sum.bytes.saturating_add(total.bytes);
+            add_to(owners.entry(key).or_insert(OwnerSum { owner, unix_uid, ..OwnerSum::default() }), &total);
         }
         let scanned_files = self.ages.iter().map(|band| band.files).sum();
         Ok(SumTreeReply {
@@ -117,4 +114,10 @@ impl Sums {
             progress: Some(ScanProgress { scanned_files, total_files }),
         })
     }
+}
+
+const fn add_to(sum: &mut OwnerSum, more: &OwnerSum) {
+    sum.is_implied = more.is_implied && (sum.is_implied || sum.files == 0);
+    sum.files += more.files;
+    sum.bytes = sum.bytes.saturating_add(more.bytes);
 }

@@ -45,11 +45,12 @@ pub(crate) fn sum_pages(group: &TestGroup, caller: Caller, at: &str, rows: u32) 
     pages
 }
 
-/// The bytes of each owner, as in `ada=3 ada/1001=4`.
+/// The bytes of each owner, as in `ada=3 ada/1001=4`. An implied id has a `+`.
 fn bytes_by_owner(group: &TestGroup, user: &str, at: &str) -> String {
     let mut sums: BTreeMap<String, u64> = BTreeMap::new();
     for sum in sum_pages(group, group.as_caller(user), at, 2).into_iter().flat_map(|page| page.owners) {
-        let unix_user = sum.unix_uid.map(|uid| format!("/{uid}")).unwrap_or_default();
+        let sign = if sum.is_implied { "+" } else { "" };
+        let unix_user = sum.unix_uid.map(|uid| format!("/{sign}{uid}")).unwrap_or_default();
         *sums.entry(format!("{}{unix_user}", sum.owner)).or_default() += sum.bytes;
     }
     Vec::from_iter(sums.iter().map(|(owner, bytes)| format!("{owner}={bytes}"))).join(" ")
@@ -110,7 +111,7 @@ fn project() -> TestGroup {
 #[test]
 fn sums_are_by_owner_unix_user_and_modification_time() {
     let group = project();
-    assert_eq!(bytes_by_owner(&group, "ada", "/ada"), "ada=1 ada/1001=32 bob=16 bob/1001=4 bob/1002=8 root/7=2");
+    assert_eq!(bytes_by_owner(&group, "ada", "/ada"), "ada/+1000=1 ada/1001=32 bob=16 bob/1001=4 bob/1002=8 root/7=2");
     assert_eq!(bytes_by_age(&group, "ada", "/ada"), [1 + 16, 2, 4, 0, 32, 8]);
     assert_eq!(bytes_by_owner(&group, "ada", "/ada/team/file-1"), "bob/1002=8");
     assert_eq!(bytes_by_owner(&group, "ada", "/ada/empty"), "");
@@ -127,7 +128,7 @@ fn search_selects_by_owner_unix_user_and_either_time() {
     assert_eq!(find(&group, "ada", owned_by("bob")), [4, 8, 16]);
     assert_eq!(find(&group, "ada", Criteria { unix_uid: Some(1001), ..owned_by("bob") }), [4]);
     assert_eq!(find(&group, "ada", Criteria { unix_uid: Some(1001), ..any() }), [4, 32]);
-    assert!(find(&group, "ada", Criteria { unix_uid: Some(1000), ..any() }).is_empty());
+    assert_eq!(find(&group, "ada", Criteria { unix_uid: Some(1000), ..any() }), [1]);
     assert_eq!(find(&group, "ada", Criteria { mtime_before_millis: month_ago, ..any() }), [4, 8, 32]);
     assert_eq!(find(&group, "ada", Criteria { mtime_after_millis: month_ago, ..any() }), [1, 2, 16]);
     assert!(find(&group, "ada", Criteria { older_wall_millis: Some(NOW_MILLIS), ..any() }).is_empty());

@@ -192,6 +192,9 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
     match method.strip_prefix("dbfs.").unwrap() {
         "server.v1.Server/Inspect" => ask!(ServerClient.inspect(InspectRequest {})),
         "load.v1.Load/GetLoad" => ask!(LoadClient.get_load(load::GetLoadRequest { limit: 1, ..Default::default() })),
+        "load.v1.Load/GetUnixNames" => ask!(LoadClient.get_unix_names(load::GetUnixNamesRequest::default())),
+        // Without a mount, the request fails after the permission check.
+        "load.v1.Load/ReportUnixUsers" => ask!(LoadClient.report_unix_users(load::ReportUnixUsersRequest::default())),
         "load.v1.Meters/ReadMeter" => ask!(MetersClient.read_meter(load::ReadMeterRequest {})),
         // Without a name, the request fails after the permission check.
         "gateway.v1.Gateways/Heartbeat" => ask!(GatewaysClient.heartbeat(gateway::HeartbeatRequest::default())),

@@ -2,11 +2,10 @@
 //!
 //! The supernodes scan the tree, so this command receives only sums.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use common::path::RemotePath;
 use common::units::ByteCount;
-use serde::Serialize;
 use serde_json::json;
 
 use crate::commands::unix_users;
@@ -16,7 +15,7 @@ use crate::output::failure::Failure;
 use crate::output::json::WithExtra;
 use crate::output::progress::ScanDisplay;
 use client::Client;
-use client::names::{AgeUsage, OwnerUsage, UnixUserUsage};
+use client::names::{AgeUsage, OwnerUsage};
 
 const DAYS_PER_YEAR: u32 = 365;
 
@@ -37,56 +36,42 @@ struct Line {
     is_part: bool,
 }
 
-/// An [`OwnerUsage`] with the local names of its Unix users.
-#[derive(Serialize)]
-struct JsonOwner<'a> {
-    path: &'a str,
-    user: &'a str,
-    bytes: u64,
-    files: u64,
-    unix_users: Vec<WithExtra<UnixUserUsage>>,
-}
-
 pub(super) async fn print(context: &Context, client: &Client, path: &RemotePath, by: Grouping) -> Result<(), Failure> {
     let console = &context.console;
     let display = ScanDisplay::start(console, &context.seams.clock, "summing");
     let usage = client.files().sum_tree(path, |progress| display.update(progress)).await;
     drop(display);
-    let usage = usage.map_err(|error| Failure::from(error).at(path.as_str()))?;
+    let mut usage = usage.map_err(|error| Failure::from(error).at(path.as_str()))?;
     match by {
         Grouping::User => {
-            let ids: BTreeSet<u32> = usage.owners.iter().flat_map(|owner| &owner.unix_users).map(|it| it.uid).collect();
-            let keys = Vec::from_iter(ids.iter().map(u32::to_string));
-            print_owners(console, path, &usage.owners, &unix_users::look_up(path, keys).await)?;
+            add_local_names(path, &mut usage.owners).await;
+            print_owners(console, path, &usage.owners)?;
         }
         Grouping::Age => print_ages(console, path, &usage.ages)?,
     }
     console.flush()
 }
 
-fn print_owners(
-    console: &Console,
-    path: &RemotePath,
-    owners: &[OwnerUsage],
-    names: &BTreeMap<u32, String>,
-) -> Result<(), Failure> {
+async fn add_local_names(path: &RemotePath, owners: &mut [OwnerUsage]) {
+    let parts = owners.iter_mut().flat_map(|owner| &mut owner.unix_users);
+    let unnamed = Vec::from_iter(parts.filter(|part| part.name.is_none()));
+    let keys = BTreeSet::from_iter(unnamed.iter().map(|part| part.uid.to_string()));
+    let names = unix_users::look_up(path, Vec::from_iter(keys)).await;
+    for part in unnamed {
+        part.name = names.get(&part.uid).cloned();
+    }
+}
+
+fn print_owners(console: &Console, path: &RemotePath, owners: &[OwnerUsage]) -> Result<(), Failure> {
     if console.is_json() {
-        let with_name = |it: &UnixUserUsage| WithExtra { extra: json!({ "name": names.get(&it.uid) }), object: *it };
-        return owners.iter().try_for_each(|owner| {
-            console.object(&JsonOwner {
-                path: path.as_str(),
-                user: &owner.user,
-                bytes: owner.bytes,
-                files: owner.files,
-                unix_users: owner.unix_users.iter().map(with_name).collect(),
-            })
-        });
+        let with_path = |object| WithExtra { extra: json!({ "path": path.as_str() }), object };
+        return owners.iter().try_for_each(|owner| console.object(&with_path(owner.clone())));
     }
     let mut lines = Vec::new();
     for owner in owners {
         lines.push(Line { label: owner.user.clone(), bytes: owner.bytes, files: owner.files, is_part: false });
         for part in &owner.unix_users {
-            let name = names.get(&part.uid).cloned().unwrap_or_else(|| part.uid.to_string());
+            let name = part.name.clone().unwrap_or_else(|| part.uid.to_string());
             let label = format!("{}/{name}", owner.user);
             lines.push(Line { label, bytes: part.bytes, files: part.files, is_part: true });
         }

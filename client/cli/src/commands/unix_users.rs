@@ -1,10 +1,9 @@
-//! The names of the Unix users who own files.
+//! The local names of the Unix users who own files, for those whose names no mount has reported.
 //!
 //! DBFS stores only their ids. The local names of those ids are reliable only on a machine that serves the bucket to
 //! its users, where `ls -l` shows the same names. Elsewhere, an id may be someone else's.
 
 use std::collections::BTreeMap;
-use std::process::{Command, Stdio};
 
 use common::path::RemotePath;
 
@@ -20,10 +19,7 @@ pub(super) async fn look_up(path: &RemotePath, keys: Vec<String>) -> BTreeMap<u3
         if keys.is_empty() || !serves_bucket(&String::from_utf8_lossy(&std::fs::read(MOUNT_TABLE).ok()?), &path) {
             return None;
         }
-        // Unlike a call from a static binary, `getent` also finds the users of LDAP.
-        let mut command = Command::new("getent");
-        let output = command.arg("passwd").args(keys.iter().take(LOOKUPS_MAX)).stdin(Stdio::null()).output().ok()?;
-        Some(parse_accounts(&String::from_utf8_lossy(&output.stdout)))
+        Some(common::accounts::look_up(keys.into_iter().take(LOOKUPS_MAX)))
     };
     common::task::spawn_blocking(read).await.ok().flatten().unwrap_or_default()
 }
@@ -40,17 +36,6 @@ fn serves_bucket(table: &str, path: &RemotePath) -> bool {
     })
 }
 
-/// Reads lines in the format of passwd(5).
-fn parse_accounts(text: &str) -> BTreeMap<u32, String> {
-    let parse = |line: &str| {
-        let mut fields = line.split(':');
-        let name = fields.next()?.to_owned();
-        let uid: u32 = fields.nth(1)?.parse().ok()?;
-        Some((uid, name))
-    };
-    text.lines().filter_map(parse).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -63,11 +48,5 @@ mod tests {
         let serves = |path: &str| serves_bucket(table, &path.parse().unwrap());
         assert_eq!(["/team", "/team/c", "/team@monday"].map(serves), [true; 3]);
         assert_eq!(["/", "/ada", "/other", "/tea"].map(serves), [false; 4]);
-    }
-
-    #[test]
-    fn accounts_are_found_by_id() {
-        let accounts = parse_accounts("ann:x:1001:100:Ann:/home/ann:/bin/sh\nbroken\n");
-        assert_eq!(accounts, BTreeMap::from([(1001, "ann".to_owned())]));
     }
 }

@@ -1,7 +1,9 @@
 //! Connects a [`Filesystem`] to the kernel.
 //!
 //! `requests.rs` translates each request, `dispatch.rs` runs it, `call.rs` logs it, and `replies.rs` answers it.
+//! `accounting.rs` charges it to a Unix user.
 
+mod accounting;
 mod call;
 pub(crate) mod call_log;
 mod caller;

@@ -28,7 +28,7 @@ use crate::error::{Errno, Error, Result};
 use crate::files::seek::Sought;
 use crate::filesystem::Filesystem;
 use crate::locks::held::{Lock, LockKind};
-use crate::state::handles::{HandleId, OpenMode};
+use crate::state::handles::{CreatedFile, HandleId, OpenMode};
 use crate::state::node::{EntryName, NodeId};
 
 const WRITE_BYTES_MAX: u32 = 1 << 20;
@@ -53,10 +53,6 @@ struct AclChange {
 }
 
 impl Dispatcher {
-    fn begin(&self, request: &Request, operation: &'static str, node: INodeNo) -> Call {
-        Call::begin(&self.filesystem, &self.call_log, request, operation, node)
-    }
-
     /// Runs a call that changes something and has no result.
     fn change<F>(&self, call: Call, reply: ReplyEmpty, work: impl FnOnce(Filesystem) -> F)
     where
@@ -144,7 +140,7 @@ impl fuser::Filesystem for Dispatcher {
     }
 
     fn forget(&self, request: &Request, node: INodeNo, count: u64) {
-        let call = self.begin(request, "forget", node);
+        let call = self.begin_uncounted(request, "forget", node);
         let _runtime = self.runtime.enter();
         self.filesystem.forget(NodeId(node.0), count);
         call.finish(Ok(()), drop);
@@ -176,6 +172,9 @@ impl fuser::Filesystem for Dispatcher {
         reply: ReplyAttr,
     ) {
         let call = self.begin(request, "setattr", node);
+        if let Some(uid) = uid {
+            self.filesystem.unix_users.record_owner(uid);
+        }
         let accessed = accessed.map(convert::time);
         let modified = modified.map(convert::time);
         let change = AttributeChange { mode, uid, gid, size, accessed, modified, drops_privileges };
@@ -306,7 +305,8 @@ impl fuser::Filesystem for Dispatcher {
                 it.create_or_open(&entry, new, mode).await
             }
         };
-        self.run(call, Patience::Write, work, replies::created(reply, open_flags));
+        let reply = self.with_opener(request.uid(), |it: &CreatedFile| it.handle, replies::created(reply, open_flags));
+        self.run(call, Patience::Write, work, reply);
     }
 
     fn open(&self, request: &Request, node: INodeNo, flags: OpenFlags, drops_privileges: bool, reply: ReplyOpen) {
@@ -323,7 +323,8 @@ impl fuser::Filesystem for Dispatcher {
             }
             Ok(handle)
         };
-        self.run(call, Patience::Read, work, replies::opened(reply, open_flags));
+        let reply = self.with_opener(request.uid(), |handle: &HandleId| *handle, replies::opened(reply, open_flags));
+        self.run(call, Patience::Read, work, reply);
     }
 
     fn read(
@@ -337,9 +338,8 @@ impl fuser::Filesystem for Dispatcher {
         _: Option<LockOwner>,
         reply: ReplyData,
     ) {
-        let call = self.begin(request, "read", node).with_range(offset, size.into());
-        let work = |it: Filesystem| async move { it.read(HandleId(handle.0), offset, size.into()).await };
-        self.run(call, Patience::Read, work, replies::data(reply));
+        let call = self.begin_uncounted(request, "read", node).with_range(offset, size.into());
+        self.run_read(call, HandleId(handle.0), offset, size.into(), reply);
     }
 
     /// The kernel sends only `SEEK_DATA` and `SEEK_HOLE`. A negative offset lies beyond the end of every file.
@@ -362,7 +362,7 @@ impl fuser::Filesystem for Dispatcher {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        let call = self.begin(request, "write", node).with_range(offset, bytes.len() as u64);
+        let call = self.begin_uncounted(request, "write", node).with_range(offset, bytes.len() as u64);
         let handle = HandleId(handle.0);
         let flags = OFlags::from_bits_retain(flags.0.cast_unsigned());
         let write = WriteRequest {
@@ -423,9 +423,10 @@ impl fuser::Filesystem for Dispatcher {
         _: bool,
         reply: ReplyEmpty,
     ) {
-        let call = self.begin(request, "release", node);
+        let call = self.begin_uncounted(request, "release", node);
         let _runtime = self.runtime.enter();
         self.filesystem.release(HandleId(handle.0));
+        self.filesystem.unix_users.record_release(HandleId(handle.0));
         call.finish(Ok(()), replies::empty(reply));
     }
 
@@ -452,7 +453,7 @@ impl fuser::Filesystem for Dispatcher {
     }
 
     fn releasedir(&self, request: &Request, node: INodeNo, handle: FileHandle, _: OpenFlags, reply: ReplyEmpty) {
-        let call = self.begin(request, "releasedir", node);
+        let call = self.begin_uncounted(request, "releasedir", node);
         let _runtime = self.runtime.enter();
         self.filesystem.release_directory(HandleId(handle.0));
         call.finish(Ok(()), replies::empty(reply));

@@ -3,6 +3,7 @@
 use std::task::Poll;
 
 use fuser::{ReplyWrite, WriteFlags};
+use proto::load::Amounts;
 
 use super::call::Call;
 use super::dispatch::{Dispatcher, Patience};
@@ -30,6 +31,8 @@ impl Dispatcher {
 
     pub(super) fn run_write(&self, call: Call, write: WriteRequest, bytes: &[u8], reply: ReplyWrite) {
         let _runtime = self.runtime.enter();
+        let amounts = Amounts { written_bytes: bytes.len() as u64, ..Amounts::REQUEST };
+        self.filesystem.unix_users.count_transfer(write.handle, amounts);
         let reply = replies::written(reply, bytes.len() as u32);
         let mut admission = self.filesystem.admit_write(write, bytes.len() as u64);
         let work = match self.poll_once(&mut admission) {

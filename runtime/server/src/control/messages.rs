@@ -297,6 +297,7 @@ mod tests {
         "Files/PlanChunks",
         "Files/ReportCopies",
         "Gateways/Heartbeat",
+        "Load/ReportUnixUsers",
         "Losses/ListReferences",
         "Losses/WriteOff",
         "Machines/Invite",

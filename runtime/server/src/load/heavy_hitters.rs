@@ -8,13 +8,14 @@
 //! the true ones, and are exact until the map first fills up.
 
 use std::collections::HashMap;
+use std::hash::Hash;
 
-use proto::load::{Amounts, LoadKey};
+use proto::load::Amounts;
 
 #[derive(Debug)]
-pub(super) struct HeavyHitters {
+pub(super) struct HeavyHitters<K> {
     keys_max: usize,
-    entries: HashMap<LoadKey, Entry>,
+    entries: HashMap<K, Entry>,
     /// No absent key has had more requests or bytes than this.
     floor: Rank,
     /// Reused by each eviction.
@@ -43,12 +44,12 @@ impl Entry {
     }
 }
 
-impl HeavyHitters {
+impl<K: Clone + Eq + Hash> HeavyHitters<K> {
     pub(super) fn new(keys_max: usize) -> Self {
         Self { keys_max, entries: HashMap::new(), floor: Rank::default(), ranks: Vec::new() }
     }
 
-    pub(super) fn add(&mut self, key: LoadKey, amounts: Amounts) {
+    pub(super) fn add(&mut self, key: K, amounts: Amounts) {
         if let Some(entry) = self.entries.get_mut(&key) {
             entry.amounts += amounts;
             return;
@@ -65,8 +66,8 @@ impl HeavyHitters {
         self.floor = Rank::default();
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (LoadKey, Amounts)> {
-        self.entries.iter().map(|(key, entry)| (*key, entry.amounts))
+    pub(super) fn iter(&self) -> impl Iterator<Item = (K, Amounts)> {
+        self.entries.iter().map(|(key, entry)| (key.clone(), entry.amounts))
     }
 
     /// Keeps at most a quarter of the keys for their requests, and another quarter for their bytes.
@@ -87,6 +88,8 @@ impl HeavyHitters {
 
 #[cfg(test)]
 mod tests {
+    use proto::load::LoadKey;
+
     use super::*;
 
     const KEYS_MAX: usize = 64;
@@ -95,7 +98,7 @@ mod tests {
         LoadKey { user_id, ..LoadKey::default() }
     }
 
-    fn find(map: &HeavyHitters, user_id: u64) -> Option<Amounts> {
+    fn find(map: &HeavyHitters<LoadKey>, user_id: u64) -> Option<Amounts> {
         map.iter().find(|(found, _)| *found == key(user_id)).map(|(_, amounts)| amounts)
     }
 

@@ -3,13 +3,13 @@
 //! Invariants (P10): the memory is bounded, whatever the number of keys. Counting allocates only while the tables grow
 //! to their limit, and waits for a lock only if all stripes are in use at once.
 //!
-//! The meter knows only numbers. A supernode turns them into names when it is asked.
+//! The keys of requests have only numbers. A supernode turns them into names when it is asked.
 
 use std::sync::Arc;
 
 use common::time::{Clock, Instant};
 use parking_lot::Mutex;
-use proto::load::v1::MeterReading;
+use proto::load::v1::{MeterReading, UnixUserLoad};
 use proto::load::{Amounts, LoadKey, RATE_SCALE, WINDOW};
 
 use super::table::LoadTable;
@@ -48,8 +48,22 @@ impl LoadMeter {
     }
 
     pub fn count(&self, key: LoadKey, amounts: Amounts) {
-        let Inner { clock, metrics, stripes } = &*self.0;
-        metrics.record_load(amounts);
+        self.0.metrics.record_load(amounts);
+        self.update(|table| table.add(key, amounts));
+    }
+
+    /// Counts the calls that `mount` has reported.
+    pub fn count_unix_users(&self, mount: LoadKey, loads: Vec<UnixUserLoad>) {
+        self.update(|table| {
+            for load in loads {
+                table.add_unix_user(mount, load.user.unwrap_or_default(), load.amounts.unwrap_or_default());
+            }
+        });
+    }
+
+    /// Changes a table of the current second.
+    fn update(&self, change: impl FnOnce(&mut LoadTable)) {
+        let Inner { clock, stripes, .. } = &*self.0;
         let second = clock.now().since(Instant::default()).as_secs();
         let [first, ..] = stripes;
         let mut ring = stripes.iter().find_map(|stripe| stripe.try_lock()).unwrap_or_else(|| first.lock());
@@ -58,7 +72,7 @@ impl LoadMeter {
             slice.second = second;
             slice.table.clear();
         }
-        slice.table.add(key, amounts);
+        change(&mut slice.table);
     }
 
     /// The rates over the last [`WINDOW`]. The oldest second counts with the part that is still within the window.
@@ -84,6 +98,7 @@ mod tests {
     use std::time::Duration;
 
     use dbfs_tests::allocated;
+    use proto::load::UnixUser;
 
     use super::*;
     use crate::metrics::MetricTable;
@@ -112,6 +127,23 @@ mod tests {
         }
         clock.sleep(WINDOW + Duration::from_secs(1)).await;
         assert_eq!(meter.read(), MeterReading { total: Some(Amounts::default()), ..MeterReading::default() });
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn calls_of_unix_users_have_a_rate_and_are_no_part_of_the_total() {
+        let clock = Clock::real();
+        let meter = meter(&clock);
+        let user = Some(UnixUser { uid: 1001, name: "ann".to_owned() });
+        for _ in 0..2 {
+            let load = UnixUserLoad { user: user.clone(), amounts: Some(Amounts::REQUEST.times(5)) };
+            meter.count_unix_users(key(1), vec![load]);
+            clock.sleep(Duration::from_secs(1)).await;
+        }
+        let reading = meter.read();
+        assert_eq!(reading.unix_users[0].amounts, Some(Amounts::REQUEST.times(2 * RATE_SCALE)));
+        assert!(reading.total == Some(Amounts::default()) && reading.users.is_empty());
+        clock.sleep(WINDOW).await;
+        assert!(meter.read().unix_users.is_empty());
     }
 
     #[tokio::test(start_paused = true)]

@@ -20,5 +20,6 @@ pub(crate) mod open_sessions;
 pub(crate) mod passwords;
 pub(crate) mod refused_writes;
 pub(crate) mod running_requests;
+pub(crate) mod unix_names;
 pub(crate) mod upload_reports;
 pub(crate) mod watch_state;

@@ -5,7 +5,7 @@
 
 use common::ids::{DirectoryId, UserId, VersionId};
 use prost::Message;
-use proto::metadata::{UID, mtime_millis, unix_user};
+use proto::metadata::{IMPLIED_ID_PREFIX, UID, mtime_millis, unix_user};
 use raft_server::row::{next, sql};
 use rusqlite::{Connection, OptionalExtension, Row};
 
@@ -29,6 +29,7 @@ pub(crate) struct FileSummary {
     pub(crate) stored_wall_millis: u64,
     pub(crate) mtime_millis: i64,
     pub(crate) unix_uid: Option<u32>,
+    pub(crate) is_uid_implied: bool,
 }
 
 impl FileSummary {
@@ -41,6 +42,7 @@ impl FileSummary {
         let stored_wall_millis = next(row, &mut at)?;
         let stored = row.get_ref(at)?.as_blob()?;
         let metadata = saved.unwrap_or(stored);
+        let uid = find_value(metadata, UID);
         Ok(Self {
             name,
             version,
@@ -48,7 +50,8 @@ impl FileSummary {
             size_bytes,
             stored_wall_millis,
             mtime_millis: mtime_millis(|key| find_value(metadata, key), stored_wall_millis),
-            unix_uid: find_value(metadata, UID).and_then(unix_user),
+            unix_uid: uid.and_then(unix_user),
+            is_uid_implied: uid.is_some_and(|uid| uid.starts_with(IMPLIED_ID_PREFIX)),
         })
     }
 }

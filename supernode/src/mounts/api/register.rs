@@ -37,6 +37,7 @@ pub(crate) async fn handle(mut call: Call, request: wire::RegisterRequest) -> Re
         })
         .await?;
     }
+    let mount_id = request.mount_id;
     let session = commit(&call, Change::Register(request)).await?;
     let mut reply = wire::RegisterReply::default();
     if step == wire::Step::Begin {
@@ -44,6 +45,7 @@ pub(crate) async fn handle(mut call: Call, request: wire::RegisterRequest) -> Re
         reply = call.context.read_local(move |tables| nodes::root(tables, session.caller(tables)?, &path)).await?;
     }
     reply.loss_changes = call.context.read_local(|tables| Ok(LOSS_CHANGES.get(tables)?)).await?;
+    reply.unix_names_revision = call.context.unix_names.get(session.user_id(), mount_id).map_or(0, |it| it.revision);
     Ok(wire::RegisterReply { lease_millis: call.context.config.timings.mount_lease.as_millis(), ..reply })
 }
 

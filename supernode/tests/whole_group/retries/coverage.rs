@@ -37,6 +37,7 @@ const WITHOUT_KEY: &[&str] = &[
     "Backups/ReadSnapshot",
     "Backups/Reconcile",
     "Backups/RecordBackup",
+    "Load/ReportUnixUsers",
     "Losses/ListReferences",
     "Names/ReportCacheUse",
 ];

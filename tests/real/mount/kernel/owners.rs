@@ -1,6 +1,7 @@
 //! Owners and POSIX ACLs: mounts decide as a local file system does, and every interface keeps them (P13).
 
-use dbfs_tests::{Installation, Shape};
+use dbfs_tests::{Installation, Shape, until};
+use serde_json::Value;
 
 use super::{Mounted, run, start_with};
 use crate::gateway::web::Web;
@@ -63,6 +64,7 @@ fn every_interface_passes_on_and_keeps_owners_and_acls() {
     check_cached_acls(&installation);
     check_preserve(&installation);
     check_limits(&installation);
+    check_unix_users(&installation);
     let before = run_script(&installation, "access m/team; access m/home");
     mounts.into_iter().for_each(|mount| mount.unmount(&installation));
 
@@ -197,4 +199,37 @@ fn check_limits(installation: &Installation) {
         setfacl -m $(names 201) small
         [[ $(dbfs upload --preserve small /admin/long/ 2>&1) == *'more than 200'* ]]";
     run_script(installation, script);
+}
+
+/// `dbfs top` and `dbfs du` tell the users of one mount apart. The user 1 is `daemon` or `bin`, and 4242 has no name.
+fn check_unix_users(installation: &Installation) {
+    let name = run(installation, "id -nu 1").trim().to_owned();
+    run_script(installation, "mkdir -m 777 m/load; echo 1 >m/load/of-root");
+    let load = "
+        as 1 dd if=/dev/zero of=m/load/of-writer bs=1M count=2 status=none
+        as 4242 dd if=m/load/of-writer of=/dev/null bs=1M iflag=direct status=none
+        as 4242 touch m/load/of-reader";
+    for by in ["user", "client", "mount"] {
+        let [writer, reader] = until("the writer and the reader below their row", || {
+            run_script(installation, load);
+            let top = installation.run(["top", "--by", by, "--once", "--json"]).ok().json();
+            let users = top["rows"][0]["unix_users"].as_array()?;
+            let find = |rate: &str| users.iter().find(|user| user[rate].as_u64() > Some(200_000)).cloned();
+            Some([find("written_bytes_per_second")?, find("read_bytes_per_second")?])
+        });
+        assert!(writer["name"] == name.as_str() && writer["read_bytes_per_second"] == 0, "{writer}");
+        assert!(reader["uid"] == 4242 && reader["name"].is_null(), "{reader}");
+    }
+
+    // The gateway has only the names that the mounts have reported.
+    let key = installation.run(["--json", "key", "create"]).ok().json();
+    let web = Web::new(&installation.gateway_url(0)).with_key(&key);
+    until("the names of the owners", || {
+        let usage = web.get("/api/v1/usage?path=/admin/load").expect(200).json();
+        let names = Vec::from_iter(usage["owners"][0]["unix_users"].as_array().unwrap().iter().map(|it| &it["name"]));
+        names == [&Value::from(name.as_str()), &Value::from("root"), &Value::Null]
+    });
+    let lines = run(installation, "dbfs du /admin/load --by user | cut -f3");
+    assert_eq!(lines, format!("admin\nadmin/{name}\nadmin/root\nadmin/4242\n"));
+    assert_eq!(run(installation, "dbfs search /admin/load --owner admin/root"), "/admin/load/of-root\n");
 }

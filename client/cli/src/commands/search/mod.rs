@@ -97,7 +97,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let path = place.map_or_else(RemotePath::root, |place| place.path);
     if let Some(owner) = &args.owner {
         options.owner.clone_from(&owner.user);
-        options.unix_uid = owner.unix_uid(&path).await?;
+        options.unix_uid = owner.unix_uid(&connection.client, &path).await?;
     }
     let mut left = args.limit.unwrap_or(usize::MAX);
     let mut is_first = true;

@@ -2,6 +2,7 @@
 
 use std::str::FromStr;
 
+use client::Client;
 use common::path::RemotePath;
 
 use crate::commands::unix_users;
@@ -18,15 +19,21 @@ pub(super) struct OwnerFilter {
 
 impl OwnerFilter {
     /// The id of the Unix user, if one is given, for a search in `path`.
-    pub(super) async fn unix_uid(&self, path: &RemotePath) -> Result<Option<u32>, Failure> {
+    pub(super) async fn unix_uid(&self, client: &Client, path: &RemotePath) -> Result<Option<u32>, Failure> {
         let Some(text) = &self.unix_user else { return Ok(None) };
         if let Ok(uid) = text.parse::<u32>() {
             return Ok(Some(uid));
         }
+        if let Some(user) = &self.user {
+            let reported = client.mounts().unix_names(user).await;
+            if let Some((uid, _)) = reported.into_iter().find(|(_, name)| name == text) {
+                return Ok(Some(uid));
+            }
+        }
         let uid = unix_users::look_up(path, vec![text.clone()]).await.into_keys().next();
         uid.map(Some).ok_or_else(|| {
-            Failure::usage(format!("the Unix user '{text}' of {path} is not known on this machine"))
-                .hint("give the numeric id; a name needs a local mount of the bucket with --allow-other")
+            Failure::usage(format!("the Unix user '{text}' of {path} is not known"))
+                .hint("give the numeric id, or USER/UNIX-USER as `dbfs du PATH --by user` shows it")
         })
     }
 }
