@@ -14,11 +14,13 @@ import { heading } from "../ui/heading.js";
 import { table } from "../ui/table.js";
 import { patchChanged } from "./changes.js";
 import { editHistory } from "./history.js";
+import { findOwned, ownerFields, ownerLabel, owningGroup } from "./owners.js";
 import { limitInput, usage } from "./quota.js";
 import { showSnapshots } from "./snapshots.js";
 import { editTrashAndLinks } from "./trash-and-links.js";
 
 /** @import { Bucket } from "../api/documents.js" */
+/** @typedef {Bucket & {mayDelete?: boolean}} Row */
 
 /** @param {import("../router.js").Context} context */
 export function bucketsPage({ user, isAdmin, signal }) {
@@ -32,7 +34,11 @@ export function bucketsPage({ user, isAdmin, signal }) {
   const { element, thenReload } = table({
     route: "buckets",
     signal,
-    cells: (/** @type {Bucket} */ bucket) => cells(bucket, exposure),
+    async extend(buckets) {
+      const owned = isAdmin ? [] : await findOwned(buckets, user, signal);
+      return buckets.map((bucket) => ({ ...bucket, mayDelete: isAdmin || owned.includes(bucket.name) }));
+    },
+    cells: (/** @type {Row} */ bucket) => cells(bucket, exposure),
     empty: emptyState("bucket", "No buckets", "Create a bucket to store files."),
     actions(bucket) {
       /** @type {import("../ui/buttons.js").MenuItem[]} */
@@ -44,11 +50,14 @@ export function bucketsPage({ user, isAdmin, signal }) {
         [`Change feed of ${bucket.name}`, "feed", () => editChangeFeed(bucket)],
       ];
       if (isAdmin) items.push([`Edit ${bucket.name}`, "edit", () => edit(bucket)]);
-      if (isAdmin || bucket.owner === user) items.push([`Delete ${bucket.name}`, "trash", () => remove(bucket)]);
+      if (bucket.mayDelete) items.push([`Delete ${bucket.name}`, "trash", () => remove(bucket)]);
       return items;
     },
   });
-  const add = createButton("New bucket", thenReload(create));
+  const add = createButton(
+    "New bucket",
+    thenReload(() => create(user, isAdmin)),
+  );
   return [heading("Buckets", "Top-level folders, each with an owner and its own limits.", add), element];
 }
 
@@ -62,11 +71,11 @@ function cells({ name, owner, max_file_bytes, usage_hidden, ...bucket }, exposur
   const ownerQuota = bucket.quota_bytes === null ? "Unlimited" : usage(bucket.used_bytes, bucket.quota_bytes);
   return {
     Name: label,
-    Owner: owner,
+    Owner: ownerLabel(owner),
     Storage:
       !usage_hidden &&
       h("div", {}, usage(bucket.bucket_used_bytes, bucket.bucket_quota_bytes), breakdown(bucket.bucket_usage)),
-    "Owner’s quota": !usage_hidden && ownerQuota,
+    "Owner’s quota": !usage_hidden && (owningGroup(owner) ? "Does not apply" : ownerQuota),
     Redundancy: `${count(bucket.copies, "replica")}${code && `, then erasure code ${code}`}, ${count(bucket.clusters, "cluster")}${place}`,
     Accepts: (bucket.allowed_extensions.join(", ") || "Any file") + sizeLimit,
   };
@@ -91,16 +100,23 @@ function breakdown(parts) {
   return h("div", "muted", ...lines.map(([name, size]) => h("small", "clip", `${name}: ${bytes(size)}`)));
 }
 
-function create() {
+/** @param {string} user @param {boolean} isAdmin */
+function create(user, isAdmin) {
   const [name, quota] = [input({ required: true }), limitInput()];
+  const owner = isAdmin ? ownerFields(user) : undefined;
   const submit = () =>
-    send("POST", "buckets", { name: name.value.trim(), bucket_quota_bytes: parseBytes(quota.value) });
-  return ask({ title: "New bucket", action: "Create", fields: [field("Name", name), field("Quota", quota)], submit });
+    send("POST", "buckets", {
+      name: name.value.trim(),
+      owner: owner?.value(),
+      bucket_quota_bytes: parseBytes(quota.value),
+    });
+  const fields = [field("Name", name), ...(owner?.fields ?? []), field("Quota", quota)];
+  return ask({ title: "New bucket", action: "Create", fields, submit });
 }
 
 /** @param {Bucket} bucket */
 function edit(bucket) {
-  const owner = input({ value: bucket.owner, required: true });
+  const owner = ownerFields(bucket.owner);
   const [quota, fileSize] = [limitInput(bucket.bucket_quota_bytes), limitInput(bucket.max_file_bytes)];
   const extensions = input({
     value: bucket.allowed_extensions.join(", "),
@@ -114,7 +130,7 @@ function edit(bucket) {
     title: `Edit ${bucket.name}`,
     action: "Save",
     fields: [
-      field("Owner", owner),
+      ...owner.fields,
       field("Quota", quota),
       field("Maximum file size", fileSize),
       field("Allowed extensions", extensions),
@@ -126,7 +142,7 @@ function edit(bucket) {
       patchChanged(`buckets/${bucket.name}`, before, {
         ...placement.values(),
         ...erasure.values(),
-        owner: owner.value.trim(),
+        owner: owner.value(),
         bucket_quota_bytes: parseBytes(quota.value),
         max_file_bytes: parseBytes(fileSize.value),
         allowed_extensions: parseList(extensions.value),

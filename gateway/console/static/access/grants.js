@@ -34,7 +34,11 @@ export function grantsPage({ user, signal }) {
   const { element, thenReload } = table({
     route: "grants",
     signal,
-    empty: emptyState("shield", "No grants", "Without a grant, only its owner and administrators can use a bucket."),
+    empty: emptyState(
+      "shield",
+      "No grants",
+      "Without a grant, only administrators and its owner, a user or a group, can use a bucket.",
+    ),
     cells: (/** @type {Grant} */ grant) => ({
       Path: pathLabel(grant.path, "directory"),
       "Granted to": h(
@@ -121,6 +125,7 @@ function explain(caller) {
       found.disabled && "The user is disabled.",
       found.admin && "The user is an administrator.",
       found.owner && "The user owns the bucket.",
+      found.owning_group && `The user is in the group ${found.owning_group}, which owns the bucket.`,
       ...found.grants.map(
         (grant) =>
           `${capitalize(title(grant))} ${grant.suspended ? "is suspended" : `gives ${grant.rights.join(", ")}`}.`,

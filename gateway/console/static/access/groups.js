@@ -15,7 +15,9 @@ import { difference } from "./changes.js";
 
 /** @param {import("../router.js").Context} context */
 export function groupsPage({ isAdmin, signal }) {
-  const advice = isAdmin ? "Create a group, then give it a grant." : "An administrator can add you to a group.";
+  const advice = isAdmin
+    ? "Create a group, then give it a grant or a bucket."
+    : "An administrator can add you to a group.";
   const { element, thenReload } = table({
     route: "groups",
     signal,
@@ -38,7 +40,7 @@ function actions(group) {
     [
       `Delete ${group.name}`,
       "trash",
-      () => confirmAction("Delete", group.name, "This also deletes its grants.", remove),
+      () => confirmAction("Delete", group.name, "This also deletes its grants. It must own no bucket.", remove),
     ],
   ];
 }

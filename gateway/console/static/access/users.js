@@ -1,18 +1,18 @@
 // Accounts and their quotas.
 
-import { queryString, send } from "../api/http.js";
-import { createButton } from "../ui/buttons.js";
+import { get, queryString, send } from "../api/http.js";
+import { button, createButton } from "../ui/buttons.js";
 import { ask, confirmAction } from "../ui/dialogs.js";
 import { h } from "../ui/dom.js";
 import { badge, emptyState } from "../ui/feedback.js";
-import { date, parseBytes } from "../ui/format.js";
+import { bytes, date, parseBytes } from "../ui/format.js";
 import { checkbox, checkField, field, input } from "../ui/forms.js";
 import { heading } from "../ui/heading.js";
 import { table } from "../ui/table.js";
 import { patchChanged } from "./changes.js";
 import { limitInput, usage } from "./quota.js";
 
-/** @import { User } from "../api/documents.js" */
+/** @import { User, UserDefaults } from "../api/documents.js" */
 
 const newPassword = (required = true) => input({ type: "password", autocomplete: "new-password", required });
 
@@ -37,41 +37,75 @@ export function usersPage({ signal, user: caller }) {
       [`Remove ${user.name}`, "trash", () => remove(user)],
     ],
   });
-  return [heading("Users", "Accounts, roles and quotas.", createButton("New user", thenReload(create))), element];
+  const actions = h("div", "row", button("Default quota", editDefaults), createButton("New user", thenReload(create)));
+  return [heading("Users", "Accounts, roles and quotas.", actions), element];
 }
 
-/** @param {User} [user] */
-function settings(user) {
-  const [quota, admin] = [limitInput(user?.quota_bytes), checkbox(user?.role === "admin")];
-  return {
-    fields: [field("Quota", quota), checkField(admin, "Administrator")],
-    values: () => ({ quota_bytes: parseBytes(quota.value), role: admin.checked ? "admin" : "user" }),
-  };
+async function editDefaults() {
+  /** @type {UserDefaults} */
+  const before = await get("user-defaults");
+  const quota = limitInput(before.quota_bytes);
+  const help = "It applies to new users, also to those of single sign-on. Existing users keep their quotas.";
+  return ask({
+    title: "Default quota",
+    action: "Save",
+    fields: [field("Quota", quota, help)],
+    submit: () => patchChanged("user-defaults", before, { quota_bytes: parseBytes(quota.value) }),
+  });
 }
 
-function create() {
+/** @param {HTMLInputElement} admin */
+const roleOf = (admin) => (admin.checked ? "admin" : "user");
+
+async function create() {
+  /** @type {UserDefaults} */
+  const { quota_bytes: standard } = await get("user-defaults");
   const [name, password] = [input({ required: true }), newPassword()];
-  const { fields, values } = settings();
+  const quota = input({ placeholder: "The default, or a size like 20 GiB" });
+  const unlimited = checkbox();
+  const admin = checkbox();
+  unlimited.addEventListener("change", () => (quota.disabled = unlimited.checked));
+  // Null means no limit. An undefined value is left out of the request, which selects the default.
+  const quotaBytes = () => (unlimited.checked ? null : (parseBytes(quota.value) ?? undefined));
   return ask({
     title: "New user",
     action: "Create",
-    fields: [field("Name", name, "The user gets a bucket with this name."), field("Password", password), ...fields],
-    submit: () => send("POST", "users", { name: name.value.trim(), password: password.value, ...values() }),
+    fields: [
+      field("Name", name, "The user gets a bucket with this name."),
+      field("Password", password),
+      field("Quota", quota, `Leave empty for the default: ${standard === null ? "no limit" : bytes(standard)}.`),
+      checkField(unlimited, "No limit"),
+      checkField(admin, "Administrator"),
+    ],
+    submit: () =>
+      send("POST", "users", {
+        name: name.value.trim(),
+        password: password.value,
+        role: roleOf(admin),
+        quota_bytes: quotaBytes(),
+      }),
   });
 }
 
 /** @param {User} user @param {string} caller */
 function edit(user, caller) {
   const [enabled, password] = [checkbox(user.enabled), newPassword(false)];
-  const { fields, values } = settings(user);
-  const changes = () => ({ ...values(), enabled: enabled.checked, password: password.value || undefined });
+  const quota = limitInput(user.quota_bytes);
+  const admin = checkbox(user.role === "admin");
+  const changes = () => ({
+    quota_bytes: parseBytes(quota.value),
+    role: roleOf(admin),
+    enabled: enabled.checked,
+    password: password.value || undefined,
+  });
   // Callers change their own password in the account menu, which asks for the current one.
   const mayReset = !user.single_sign_on && user.name !== caller;
   return ask({
     title: `Edit ${user.name}`,
     action: "Save",
     fields: [
-      ...fields,
+      field("Quota", quota),
+      checkField(admin, "Administrator"),
       checkField(enabled, "May log in"),
       mayReset && field("New password", password, "Leave empty to keep it."),
     ],

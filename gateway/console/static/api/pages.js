@@ -41,3 +41,14 @@ export class Pages {
     }
   }
 }
+
+/**
+ * Loads all pages of a list.
+ * @template T @param {string} route @param {import("./http.js").Query} query @returns {Promise<T[]>}
+ */
+export async function loadAll(route, query = {}, signal = new AbortController().signal) {
+  /** @type {Pages<T>} */
+  const pages = new Pages(route, query, signal);
+  await pages.load(Infinity);
+  return pages.items;
+}

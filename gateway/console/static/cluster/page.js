@@ -8,6 +8,7 @@ import { heading } from "../ui/heading.js";
 import { domainTable } from "./domains.js";
 import { erasureTable } from "./erasure.js";
 import { clusterGraph } from "./graph.js";
+import { largestTrashTable } from "./largest-trash.js";
 import { serverMap } from "./map.js";
 import { fetchStatus, healthBadge, TONES } from "./monitor.js";
 import { openNode } from "./node.js";
@@ -42,6 +43,7 @@ export function clusterPage({ isAdmin, signal }, onStatus) {
       ...serverMap(status, isAdmin),
       clusterGraph(status),
       status.space && spaceChart(status.space, isAdmin),
+      largestTrashTable(status.space?.largest_trash),
       status.tiers.length > 0 && tierTable(status.tiers),
       status.erasure.length > 0 && erasureTable(status.erasure),
       isAdmin && throughput.charts(),

@@ -1,6 +1,7 @@
 // The part of the share dialog that shows and changes the access of users, groups and everyone.
 
 import { setRights } from "../access/grants.js";
+import { owningGroup } from "../access/owners.js";
 import { PRESETS, presetOf } from "../access/rights.js";
 import { get, send } from "../api/http.js";
 import { bucketOf } from "../api/paths.js";
@@ -12,7 +13,7 @@ import { field, form, input, select } from "../ui/forms.js";
 import { icon } from "../ui/icons.js";
 import { publicUrlField } from "./public.js";
 
-/** @import { Grant } from "../api/documents.js" */
+/** @import { Bucket, Grant } from "../api/documents.js" */
 /** @import { Child } from "../ui/dom.js" */
 /** @import { Sharing } from "./shares.js" */
 
@@ -41,8 +42,7 @@ export async function peopleSection(sharing) {
     const [named, open] = await Promise.all(lists);
     const grants = [...named.filter(({ everyone, paused }) => !everyone && !paused), ...open];
     const focused = list.contains(document.activeElement) && document.activeElement?.ariaLabel;
-    const owner = bucket && accessRow("user", bucket.owner, `Owns the bucket ${bucket.name}`, "Owner");
-    fill(list, owner, ...grants.map((grant) => grantRow(grant, path, mayManage && change)));
+    fill(list, bucket && ownerRow(bucket), ...grants.map((grant) => grantRow(grant, path, mayManage && change)));
     if (focused) ([...list.querySelectorAll("select")].find(({ ariaLabel }) => ariaLabel === focused) ?? list).focus();
     publicUrl.hidden = !open.some((grant) => !grant.suspended && grant.rights.includes("read"));
   }
@@ -68,6 +68,13 @@ export async function peopleSection(sharing) {
   const add = mayManage && addForm(sharing, refresh);
   const title = h("h3", {}, "People and groups");
   return h("section", "stack", title, add, list, failure, publicUrl, h("small", {}, note));
+}
+
+/** @param {Bucket} bucket */
+function ownerRow({ name, owner }) {
+  const group = owningGroup(owner);
+  if (group) return accessRow("group", group, `Group · Owns the bucket ${name} · Members are Editors`, "Owner");
+  return accessRow("user", owner, `Owns the bucket ${name}`, "Owner");
 }
 
 /** @param {Grant} grant @param {string} path @param {false | ((grant: Grant, wanted: string[]) => unknown)} change */

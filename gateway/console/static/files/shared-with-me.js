@@ -1,5 +1,7 @@
-// The files and folders that other users have shared with the user or with their groups.
+// The files and folders that other users have shared with the user or with their groups, and the buckets of
+// those groups.
 
+import { loadGroupBuckets, owningGroup } from "../access/owners.js";
 import { presetOf } from "../access/rights.js";
 import { get, hasStatus, send } from "../api/http.js";
 import { Pages } from "../api/pages.js";
@@ -12,10 +14,10 @@ import { table } from "../ui/table.js";
 import { choose } from "../uploads/sources.js";
 import { pathLabel } from "./kinds.js";
 
-/** @import { Entry, Grant, TrashItem } from "../api/documents.js" */
+/** @import { Bucket, Entry, Grant, TrashItem } from "../api/documents.js" */
 
 /** @param {import("../router.js").Context} context */
-export function sharedWithMePage({ queue, signal }) {
+export function sharedWithMePage({ user, queue, signal }) {
   /** A grant names only a path. @type {Map<string, Promise<Entry>>} */
   const entries = new Map();
 
@@ -49,6 +51,7 @@ export function sharedWithMePage({ queue, signal }) {
     route: "grants",
     query: { held: true },
     signal,
+    extend: async (grants) => [...(await loadGroupBuckets(user, signal)).map(asGrant), ...grants],
     empty: emptyState("group", "Nothing is shared with you", "Files and folders that others share appear here."),
     cells: (/** @type {Grant} */ grant) => ({
       Name: nameCell(grant),
@@ -63,6 +66,11 @@ export function sharedWithMePage({ queue, signal }) {
     },
   });
   return [heading("Shared with me", "What others have shared with you or your groups."), element];
+}
+
+/** The rights of the members of the group that owns a bucket. @param {Bucket} bucket @returns {Grant} */
+function asGrant({ name, owner }) {
+  return { path: `/${name}`, group: owningGroup(owner), rights: ["list", "read", "write", "delete"] };
 }
 
 /** Brings back a deleted entry. The lists show only what belonged to the share. @param {string} path */

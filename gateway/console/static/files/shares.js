@@ -49,7 +49,7 @@ export async function openShareDialog({ path, kind }, onChange = () => {}) {
       /** @type {[Explanation, {items: Bucket[]}]} */
       const [own, buckets] = await Promise.all([get("grants/explain", { path }), get("buckets")]);
       const granted = own.grants.flatMap((grant) => (grant.everyone ? [] : grant.rights));
-      const rights = own.admin || own.owner ? own.rights : granted;
+      const rights = own.admin || own.owner || own.owning_group ? own.rights : granted;
       const bucket = buckets.items.find(({ name }) => name === bucketName);
       const sharing = { path, isFile: kind === "file", user: own.user, rights, bucket, covering, onChange };
       fill(content, ...(await Promise.all([peopleSection(sharing), linksSection(sharing)])));

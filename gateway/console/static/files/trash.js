@@ -5,6 +5,7 @@ import { button } from "../ui/buttons.js";
 import { ask } from "../ui/dialogs.js";
 import { h } from "../ui/dom.js";
 import { badge, emptyState, toast } from "../ui/feedback.js";
+import { filters } from "../ui/filters.js";
 import { bytes, duration } from "../ui/format.js";
 import { field, input } from "../ui/forms.js";
 import { heading } from "../ui/heading.js";
@@ -15,19 +16,22 @@ import { pathLabel } from "./kinds.js";
 /** @import { TrashItem } from "../api/documents.js" */
 
 /** @param {import("../router.js").Context} context */
-export function trashPage({ user, signal }) {
+export function trashPage({ user, query, signal }) {
+  const path = query.get("path");
   const { element, thenReload } = table({
     route: "trash",
+    query: { path },
     filter: HIDDEN_FILES,
     signal,
     empty: emptyState(
       "trash",
-      "The trash is empty",
+      path ? `The trash of ${path} is empty` : "The trash is empty",
       "Deleted and replaced files appear here, unless their bucket’s trash is off.",
     ),
     cells: (/** @type {TrashItem} */ item) => ({
       Path: pathLabel(item.path, item.kind),
       Size: item.lost ? badge("Lost", "bad") : item.size !== undefined && bytes(item.size),
+      Owner: item.owner,
       Deleted: `${duration(item.trashed_ago_millis)} ago`,
       Expires: `in ${duration(item.due_in_millis)}`,
     }),
@@ -38,7 +42,7 @@ export function trashPage({ user, signal }) {
   });
   const empty = button(
     "Empty trash",
-    thenReload(() => purge(`/${user}`)),
+    thenReload(() => purge(path || `/${user}`)),
     { symbol: "trash" },
   );
   return [
@@ -47,6 +51,7 @@ export function trashPage({ user, signal }) {
       "Writes that need quota purge the oldest items, unless a bucket’s trash is strict. With versioning, single files are under a folder’s Deleted files.",
       empty,
     ),
+    filters(query, { path: ["At or below", input({ placeholder: "/" })] }),
     element,
   ];
 }

@@ -25,11 +25,12 @@ const ROWS_PER_STEP = 50;
  * @param {AbortSignal} options.signal
  * @param {boolean} [options.isReversed] Only for a list that comes in one page.
  * @param {Filter<NoInfer<T>>} [options.filter]
+ * @param {(items: NoInfer<T>[]) => Promise<NoInfer<T>[]>} [options.extend] Adds to the loaded items what the route lacks.
  * @param {Child} options.empty
  * @param {(item: T) => Record<string, Child>} options.cells By column heading.
  * @param {(item: T) => import("./buttons.js").MenuItem[]} [options.actions] An action returns false if it is cancelled.
  */
-export function table({ route, query = {}, signal, isReversed, filter, empty, cells, actions }) {
+export function table({ route, query = {}, signal, isReversed, filter, extend, empty, cells, actions }) {
   const element = h("div", { class: "card table", tabindex: 0 }, loading());
   const paintSwitch = filter?.createSwitch(() => show());
   let length = ROWS_PER_STEP;
@@ -44,25 +45,27 @@ export function table({ route, query = {}, signal, isReversed, filter, empty, ce
   /** @param {Pages<T>} pages @returns {Promise<void>} */
   async function show(pages = new Pages(route, query, signal, filter?.keeps)) {
     if (element.contains(document.activeElement)) element.focus({ preventScroll: true });
+    let loaded = pages.items;
     try {
       await pages.load(length);
+      if (extend) loaded = await extend(loaded);
     } catch (error) {
       return fill(element, errorState(error, show));
     }
-    const [first] = pages.items;
+    const [first] = loaded;
     const toggle = paintSwitch?.(pages.omitted);
     const footer = toggle && !toggle.hidden && h("div", "padded", toggle);
     if (!first) return fill(element, pages.omitted > 0 ? filter?.empty() : empty, footer);
     const labels = Object.keys(cells(first)).map((label) => h("th", {}, label));
     if (actions) labels.push(h("th", {}, h("span", "visually-hidden", "Actions")));
-    const items = isReversed ? pages.items.toReversed() : pages.items;
+    const items = isReversed ? loaded.toReversed() : loaded;
     const body = h("tbody", {}, ...items.slice(0, length).map(row));
     const more = button("Show more", () => {
       length += ROWS_PER_STEP;
       show(pages);
       more.disabled = true;
     });
-    const hasMore = !pages.isComplete || pages.items.length > length;
+    const hasMore = !pages.isComplete || loaded.length > length;
     fill(
       element,
       h("table", {}, h("thead", {}, h("tr", {}, ...labels)), body),
