@@ -2,7 +2,7 @@
 
 import { get, queryString, send } from "../api/http.js";
 import { button, createButton } from "../ui/buttons.js";
-import { ask, confirmAction } from "../ui/dialogs.js";
+import { ask } from "../ui/dialogs.js";
 import { h } from "../ui/dom.js";
 import { badge, emptyState } from "../ui/feedback.js";
 import { bytes, date, parseBytes } from "../ui/format.js";
@@ -11,6 +11,7 @@ import { heading } from "../ui/heading.js";
 import { table } from "../ui/table.js";
 import { patchChanged } from "./changes.js";
 import { limitInput, usage } from "./quota.js";
+import { removeUser } from "./removal.js";
 
 /** @import { User, UserDefaults } from "../api/documents.js" */
 
@@ -34,7 +35,7 @@ export function usersPage({ signal, user: caller }) {
       [`Access keys of ${user.name}`, "key", () => location.assign(`#/keys${queryString({ user: user.name })}`)],
       [`Share links of ${user.name}`, "link", () => location.assign(`#/shares${queryString({ user: user.name })}`)],
       [`Edit ${user.name}`, "edit", () => edit(user, caller)],
-      [`Remove ${user.name}`, "trash", () => remove(user)],
+      [`Remove ${user.name}`, "trash", () => removeUser(user.name)],
     ],
   });
   const actions = h("div", "row", button("Default quota", editDefaults), createButton("New user", thenReload(create)));
@@ -111,12 +112,6 @@ function edit(user, caller) {
     ],
     submit: () => patchChanged(`users/${user.name}`, user, changes()),
   });
-}
-
-/** @param {User} user */
-function remove({ name }) {
-  const consequence = "This also removes their grants and access keys. Delete or reassign their buckets first.";
-  return confirmAction("Remove", name, consequence, () => send("DELETE", `users/${name}`));
 }
 
 /** Changes the caller's own password. @param {string} user */
