@@ -7,6 +7,7 @@ import { groupsPage } from "./access/groups.js";
 import { keysPage } from "./access/keys.js";
 import { usersPage } from "./access/users.js";
 import { folderUrl, withoutOpenFile } from "./api/paths.js";
+import { activityPage } from "./cluster/activity.js";
 import { clusterPage } from "./cluster/page.js";
 import { storesPage } from "./cluster/stores.js";
 import { folderPage, uploadTo } from "./files/folder.js";
@@ -14,6 +15,7 @@ import { searchPage } from "./files/search.js";
 import { sharedWithMePage } from "./files/shared-with-me.js";
 import { sharesPage } from "./files/shares.js";
 import { trashPage } from "./files/trash.js";
+import { usagePage } from "./files/usage.js";
 import { fill, h } from "./ui/dom.js";
 import { toast } from "./ui/feedback.js";
 import { heading } from "./ui/heading.js";
@@ -39,12 +41,16 @@ export const SECTIONS = {
     { id: "files", label: "Files", symbol: "folder", render: folderPage },
     { id: "shared", label: "Shared with me", symbol: "group", render: sharedWithMePage },
     { id: "search", label: "Search", symbol: "search", render: searchPage },
+    { id: "usage", label: "Usage", symbol: "chart", render: usagePage },
     { id: "shares", label: "Share links", symbol: "link", render: sharesPage },
     { id: "trash", label: "Trash", symbol: "trash", render: trashPage },
     { id: "buckets", label: "Buckets", symbol: "bucket", render: bucketsPage },
     { id: "stores", label: "Key-value stores", symbol: "database", render: storesPage },
   ],
-  System: [{ id: "cluster", label: "Cluster", symbol: "server", render: clusterPage }],
+  System: [
+    { id: "cluster", label: "Cluster", symbol: "server", render: clusterPage },
+    { id: "activity", label: "Activity", symbol: "pulse", render: activityPage },
+  ],
   Access: [
     { id: "users", label: "Users", symbol: "user", render: usersPage, admin: true },
     { id: "groups", label: "Groups", symbol: "group", render: groupsPage },

@@ -2,6 +2,12 @@
 
 import { get } from "./http.js";
 
+/** @import { ScanProgress } from "./documents.js" */
+/**
+ * @template T
+ * @typedef {{items: T[], next_page_token: string | null, total?: number | null, progress?: ScanProgress}} Page
+ */
+
 /** @template T */
 export class Pages {
   /** @type {T[]} */
@@ -16,12 +22,14 @@ export class Pages {
   /**
    * @param {string} route @param {import("./http.js").Query} query @param {AbortSignal} signal
    * @param {(item: NoInfer<T>) => boolean} keeps
+   * @param {import("../ui/scan.js").Scan} [scan] Shows the progress. If the user cancels it, the list ends early.
    */
-  constructor(route, query, signal, keeps = () => true) {
+  constructor(route, query, signal, keeps = () => true, scan = undefined) {
     this.route = route;
     this.query = query;
     this.signal = signal;
     this.keeps = keeps;
+    this.scan = scan;
   }
 
   get isComplete() {
@@ -29,10 +37,19 @@ export class Pages {
   }
 
   /** Loads pages until there are `length` items or the list ends. Pages may be empty. Calls must not overlap. */
-  async load(length = this.items.length + 1) {
+  load(length = this.items.length + 1) {
+    return this.scan ? this.scan.showDuring(() => this.#load(length)) : this.#load(length);
+  }
+
+  /** @param {number} length */
+  async #load(length) {
     while (!this.isComplete && this.items.length < length) {
-      /** @type {{items: T[], next_page_token: string | null, total?: number | null}} */
-      const page = await get(this.route, { ...this.query, page_token: this.#token }, this.signal);
+      const query = { ...this.query, page_token: this.#token };
+      /** @type {Page<T> | undefined} */
+      const fetched = await (this.scan
+        ? this.scan.fetchPage(this.route, query, this.signal)
+        : get(this.route, query, this.signal));
+      const page = fetched ?? { items: [], next_page_token: null };
       const kept = page.items.filter(this.keeps);
       this.items.push(...kept);
       this.omitted += page.items.length - kept.length;

@@ -8,6 +8,7 @@ import { isShown } from "./hidden.js";
 
 /** @import { Entry } from "../api/documents.js" */
 /** @import { Query } from "../api/http.js" */
+/** @import { Scan } from "../ui/scan.js" */
 /** @typedef {Pick<Entry, "path" | "kind" | "details"> & {isRestorable?: boolean}} Item */
 
 /** Dispatches `change` after an action. Its detail lists the paths that the action created. */
@@ -48,17 +49,18 @@ export const statFolder = (path) => stat(path).catch(() => ({ path, kind: "direc
 /**
  * Loads `length` entries with their details. The supernodes refuse to sort a huge folder, and those of the previous
  * release refuse to sort by modification time. The request is then repeated without `options`.
- * @param {{route: string, query: Query, signal: AbortSignal}} source @param {Query} options @param {number} length
+ * @param {{route: string, query: Query, signal: AbortSignal, startScan?: () => Scan}} source
+ * @param {Query} options @param {number} length
  * @returns {Promise<Pages<Entry>>}
  */
-export async function loadEntries({ route, query, signal }, options, length) {
+export async function loadEntries({ route, query, signal, startScan }, options, length) {
   /** @type {Pages<Entry>} */
-  const pages = new Pages(route, { ...query, ...options, details: true }, signal, isShown);
+  const pages = new Pages(route, { ...query, ...options, details: true }, signal, isShown, startScan?.());
   try {
     await pages.load(length);
     return pages;
   } catch (error) {
     if (!options.sort || !(hasCode(error, "E_FEATURE_LEVEL") || hasCode(error, "E_TOO_MANY_ENTRIES"))) throw error;
-    return loadEntries({ route, query, signal }, {}, length);
+    return loadEntries({ route, query, signal, startScan }, {}, length);
   }
 }

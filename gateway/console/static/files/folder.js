@@ -10,6 +10,7 @@ import { heading } from "../ui/heading.js";
 import { choose } from "../uploads/sources.js";
 import { createFolder, download } from "./actions.js";
 import { asOfSelector, missingInSnapshot, snapshotBanner, snapshotsOf, withRestoreRight } from "./as-of.js";
+import { leaveMissingHome } from "./buckets.js";
 import { menuOf, share } from "./commands.js";
 import { acceptEntries } from "./drag.js";
 import { can, canRead, canShare, statFolder, subject } from "./entries.js";
@@ -34,6 +35,7 @@ export function folderPage(context) {
   const isRoot = path === "/";
   /** @type {Promise<Item>} */
   const folder = isRoot ? Promise.resolve({ path, kind: "directory" }) : statFolder(path).then(withRestoreRight);
+  if (path === `/${context.user}`) folder.then(({ details }) => (details ? undefined : leaveMissingHome(context)));
   const missing = snapshotOf(path) ? () => missingInSnapshot(path) : undefined;
   function empty() {
     if (isRoot) return emptyState("bucket", "No buckets", "Create one on the Buckets page to store files.");
@@ -76,6 +78,11 @@ function menuItems(folder, queue, reload, isContextMenu) {
     paste: isWritable && clipboard && [`Paste ${subject(clipboard.entries)}`, "copy", () => paste(folder)],
     upload: isWritable && ["Upload a folder", "upload", () => uploadTo(queue, path, choose("folder"))],
     search: ["Search in this folder", "search", () => location.assign(`#/search${queryString({ path })}`)],
+    usage: can(folder, "list") && [
+      "Usage by user and age",
+      "chart",
+      () => location.assign(`#/usage${queryString({ path })}`),
+    ],
     share: canShare(folder) && ["Share", "link", () => share(folder)],
     download: canRead(folder) && ["Download as zip", "download", () => download(folder)],
     deleted: !snapshotOf(path) &&

@@ -80,7 +80,8 @@ export class Listing {
 
   /**
    * @param {{route: "list" | "search", query: Query, signal: AbortSignal, empty: () => Node,
-   *   missing?: () => Node, folder?: Promise<Item>, folderMenu?: () => MenuItem[]}} source
+   *   missing?: () => Node, folder?: Promise<Item>, folderMenu?: () => MenuItem[],
+   *   startScan?: () => import("../ui/scan.js").Scan}} source
    */
   constructor(source) {
     this.source = source;
