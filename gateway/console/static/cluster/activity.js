@@ -8,7 +8,7 @@ import { checkbox, checkField, field, select } from "../ui/forms.js";
 import { heading } from "../ui/heading.js";
 import { statusTable } from "./status-table.js";
 
-/** @import { Activity, ActivityRates } from "../api/documents.js" */
+/** @import { Activity, ActivityRates, ActivityRow } from "../api/documents.js" */
 /** @import { Child } from "../ui/dom.js" */
 /** @typedef {ActivityRates & {label: Child, user?: string | null}} Row */
 
@@ -111,6 +111,18 @@ function totals({ total }) {
 /** @param {string} name @param {string} detail */
 const twoLines = (name, detail) => h("div", "path", h("div", {}, name), h("small", {}, detail));
 
+/**
+ * A mount counts its Unix users itself, so they need not add up to its row.
+ * @param {ActivityRow} row @returns {Row[]}
+ */
+function withUnixUsers({ unix_users = [], ...row }) {
+  const parts = unix_users.map(({ uid, name, ...rates }) => {
+    const label = twoLines(`${row.user}/${name ?? uid}`, `Unix user ${uid}, counted by the mount`);
+    return { ...rates, label: h("div", "part", label) };
+  });
+  return [{ ...row, label: h("strong", "path", row.name) }, ...parts];
+}
+
 /** @param {Activity} activity */
 function rowTable({ by, rows, others, unattributed, window_millis }) {
   const period = `the last ${window_millis / 1000} seconds`;
@@ -119,7 +131,7 @@ function rowTable({ by, rows, others, unattributed, window_millis }) {
     { ...unattributed, label: twoLines("(unattributed)", UNATTRIBUTED[by] ?? "Requests without a login") },
   ].filter((row) => row.requests_per_second + row.read_bytes_per_second + row.written_bytes_per_second > 0);
   /** @type {Row[]} */
-  const all = [...rows.map((row) => ({ ...row, label: h("strong", "path", row.name) })), ...rest];
+  const all = [...rows.flatMap(withUnixUsers), ...rest];
   if (all.length === 0)
     return h("div", "card", emptyState("pulse", "No activity", `Nothing was counted in ${period}.`));
   /** @type {import("./status-table.js").Columns<Row>} */

@@ -49,7 +49,10 @@ export function usagePage({ query, isAdmin, signal }) {
   return [...top, scan.element, summary, body];
 }
 
-/** Adds up the pages until the last one, or until the user cancels. @param {string} path @param {Scan} scan @param {AbortSignal} signal */
+/**
+ * Adds up the pages until the last one, or until the user cancels.
+ * @param {string} path @param {Scan} scan @param {AbortSignal} signal
+ */
 async function sumTree(path, scan, signal) {
   /** @type {Sums} */
   const sums = { total: { ...NOTHING }, owners: new Map(), ages: new Map() };
@@ -77,8 +80,11 @@ function addPage(sums, page) {
   }
   for (const { user, unix_users, ...amounts } of page.owners) {
     const owner = plus(sums.owners.get(user) ?? { user, unixUsers: new Map(), ...NOTHING }, amounts);
-    for (const unixUser of unix_users)
-      owner.unixUsers.set(unixUser.uid, plus(unixUser, owner.unixUsers.get(unixUser.uid)));
+    for (const unixUser of unix_users) {
+      const known = owner.unixUsers.get(unixUser.uid) ?? { name: null, implied: true, ...NOTHING };
+      const sum = plus(unixUser, known);
+      owner.unixUsers.set(sum.uid, { ...sum, name: sum.name ?? known.name, implied: sum.implied && known.implied });
+    }
     sums.owners.set(user, owner);
   }
 }
@@ -89,14 +95,19 @@ const largestFirst = (sums) => [...sums.values()].sort((a, b) => b.bytes - a.byt
 /** @param {string} label @param {import("../api/http.js").Query} criteria */
 const searchLink = (label, criteria) => h("a", { class: "path", href: `#/search${queryString(criteria)}` }, label);
 
-/** An owner's row includes those of its Unix users. @param {Sums} sums @param {string} path @param {boolean} isAdmin @returns {Row[]} */
+/**
+ * An owner's row includes those of its Unix users.
+ * @param {Sums} sums @param {string} path @param {boolean} isAdmin @returns {Row[]}
+ */
 function ownerRows({ owners }, path, isAdmin) {
   const handOver = async () => (await handOverOwnerless()) && renderAgain();
   return largestFirst(owners).flatMap(({ user, unixUsers, ...sum }) => {
     const action = isAdmin && user === REMOVED && button("Hand over", handOver);
-    const parts = largestFirst(unixUsers).map(({ uid, ...part }) => {
-      const link = searchLink(`${user}/${uid}`, { path, owner: `${user}/${uid}` });
-      return { ...part, name: h("div", "part", link, h("small", "clip", `Unix user, included in ${user}`)) };
+    // Uploads and personal mounts have only implied Unix users, which say nothing about the writer.
+    const shown = [...unixUsers.values()].every(({ implied }) => implied) ? [] : largestFirst(unixUsers);
+    const parts = shown.map(({ uid, name, ...part }) => {
+      const link = searchLink(`${user}/${name ?? uid}`, { path, owner: `${user}/${uid}` });
+      return { ...part, name: h("div", "part", link, h("small", "clip", `Unix user ${uid}, included above`)) };
     });
     return [{ ...sum, name: h("div", "row wrap", searchLink(user, { path, owner: user }), action) }, ...parts];
   });

@@ -25,7 +25,7 @@ const ROWS_PER_STEP = 50;
  * @param {AbortSignal} options.signal
  * @param {boolean} [options.isReversed] Only for a list that comes in one page.
  * @param {Filter<NoInfer<T>>} [options.filter]
- * @param {(items: NoInfer<T>[]) => Promise<NoInfer<T>[]>} [options.extend] Adds to the loaded items what the route lacks.
+ * @param {(items: NoInfer<T>[]) => Promise<NoInfer<T>[]>} [options.extend] Adds data from other routes.
  * @param {Child} options.empty
  * @param {(item: T) => Record<string, Child>} options.cells By column heading.
  * @param {(item: T) => import("./buttons.js").MenuItem[]} [options.actions] An action returns false if it is cancelled.
