@@ -16,4 +16,5 @@ import "./links.js";
 import "./access.js";
 import "./shares.js";
 import "./team.js";
+import "./projects.js";
 import "./pages.js";
