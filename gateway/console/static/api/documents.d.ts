@@ -22,6 +22,39 @@ export interface components {
             grants: number;
             groups: number;
         };
+        Activity: {
+            by: string;
+            only_own: boolean;
+            others: components["schemas"]["ActivityRates"];
+            rows: components["schemas"]["ActivityRow"][];
+            sort: string;
+            total: components["schemas"]["ActivityRates"];
+            unattributed: components["schemas"]["ActivityRates"];
+            uncounted_servers: string[];
+            window_millis: number;
+        };
+        ActivityRates: {
+            read_bytes_per_second: number;
+            requests_per_second: number;
+            written_bytes_per_second: number;
+        };
+        ActivityRow: components["schemas"]["ActivityRates"] & {
+            access_key_id?: string | null;
+            address?: string | null;
+            bucket?: string | null;
+            mount_id?: string | null;
+            mount_point?: string | null;
+            name: string;
+            share_id?: string | null;
+            unix_users: components["schemas"]["UnixUserActivity"][];
+            user?: string | null;
+        };
+        AgeUsage: {
+            bytes: number;
+            files: number;
+            max_days: number | null;
+            min_days: number;
+        };
         AuditRecord: {
             access_key_id: string;
             action: string;
@@ -118,6 +151,12 @@ export interface components {
             after_millis: number;
             mode: string;
             name: string;
+        };
+        BucketTrash: {
+            bucket: string;
+            empty_command: string;
+            owner: string;
+            trash_bytes: number;
         };
         BucketUsage: {
             file_bytes: number;
@@ -217,6 +256,11 @@ export interface components {
             group: string;
             member?: string | null;
         };
+        DroppedStore: components["schemas"]["Store"] & {
+            dropped_ago_millis: number;
+            due_in_millis?: number | null;
+            id: string;
+        };
         Durability: {
             copies: number;
             hosts: number;
@@ -226,6 +270,15 @@ export interface components {
         Emptied: {
             items: number;
             path: string;
+        };
+        EndedMount: {
+            directory: string;
+            host: string;
+            id: string;
+            lock_count: number;
+            path: string;
+            staged_bytes: number;
+            webdav: boolean;
         };
         Entry: {
             clusters?: string[];
@@ -281,6 +334,7 @@ export interface components {
             grants: components["schemas"]["Grant"][];
             key?: components["schemas"]["AccessKey"] | null;
             owner: boolean;
+            owning_group?: string | null;
             path: string;
             rights: components["schemas"]["Right"][];
             user: string;
@@ -347,6 +401,9 @@ export interface components {
         Group: {
             members: string[];
             name: string;
+        };
+        HandOver: {
+            give_to: string;
         };
         Health: "healthy" | "degraded" | "unavailable";
         History: {
@@ -513,6 +570,12 @@ export interface components {
             caches: components["schemas"]["ReadCache"][];
             links: components["schemas"]["ClusterLink"][];
         };
+        OwnerUsage: {
+            bytes: number;
+            files: number;
+            unix_users: components["schemas"]["UnixUserUsage"][];
+            user: string;
+        };
         Page_AccessKey: {
             items: {
                 access_key_id: string;
@@ -525,6 +588,7 @@ export interface components {
                 user: string;
             }[];
             next_page_token: string | null;
+            progress?: components["schemas"]["ScanProgress"];
             total?: number;
         };
         Page_AuditRecord: {
@@ -542,6 +606,7 @@ export interface components {
                 user: string;
             }[];
             next_page_token: string | null;
+            progress?: components["schemas"]["ScanProgress"];
             total?: number;
         };
         Page_Bucket: {
@@ -579,6 +644,7 @@ export interface components {
                 versioning: components["schemas"]["Versioning"];
             }[];
             next_page_token: string | null;
+            progress?: components["schemas"]["ScanProgress"];
             total?: number;
         };
         Page_Difference: {
@@ -590,6 +656,7 @@ export interface components {
                 size: number;
             }[];
             next_page_token: string | null;
+            progress?: components["schemas"]["ScanProgress"];
             total?: number;
         };
         Page_Entry: {
@@ -610,6 +677,7 @@ export interface components {
                 version?: number;
             }[];
             next_page_token: string | null;
+            progress?: components["schemas"]["ScanProgress"];
             total?: number;
         };
         Page_Grant: {
@@ -625,6 +693,7 @@ export interface components {
                 suspended?: boolean;
             })[];
             next_page_token: string | null;
+            progress?: components["schemas"]["ScanProgress"];
             total?: number;
         };
         Page_Group: {
@@ -633,6 +702,7 @@ export interface components {
                 name: string;
             }[];
             next_page_token: string | null;
+            progress?: components["schemas"]["ScanProgress"];
             total?: number;
         };
         Page_LinkEntry: {
@@ -644,6 +714,7 @@ export interface components {
                 size: number | null;
             }[];
             next_page_token: string | null;
+            progress?: components["schemas"]["ScanProgress"];
             total?: number;
         };
         Page_Lock: {
@@ -653,6 +724,7 @@ export interface components {
                 user: string;
             }[];
             next_page_token: string | null;
+            progress?: components["schemas"]["ScanProgress"];
             total?: number;
         };
         Page_PublicEntry: {
@@ -664,6 +736,7 @@ export interface components {
                 size?: number | null;
             }[];
             next_page_token: string | null;
+            progress?: components["schemas"]["ScanProgress"];
             total?: number;
         };
         Page_Share: {
@@ -680,6 +753,7 @@ export interface components {
                 user: string;
             }[];
             next_page_token: string | null;
+            progress?: components["schemas"]["ScanProgress"];
             total?: number;
         };
         Page_Store: {
@@ -699,6 +773,7 @@ export interface components {
                 usage_known: boolean;
             }[];
             next_page_token: string | null;
+            progress?: components["schemas"]["ScanProgress"];
             total?: number;
         };
         Page_TrashItem: {
@@ -709,12 +784,14 @@ export interface components {
                 inside?: string;
                 kind: string;
                 lost?: boolean;
+                owner?: string;
                 path: string;
                 size?: number;
                 trashed_ago_millis: number;
                 version?: number;
             }[];
             next_page_token: string | null;
+            progress?: components["schemas"]["ScanProgress"];
             total?: number;
         };
         Page_User: {
@@ -731,6 +808,7 @@ export interface components {
                 single_sign_on?: boolean | null;
             })[];
             next_page_token: string | null;
+            progress?: components["schemas"]["ScanProgress"];
             total?: number;
         };
         Page_Version: {
@@ -749,6 +827,7 @@ export interface components {
                 version: number;
             }[];
             next_page_token: string | null;
+            progress?: components["schemas"]["ScanProgress"];
             total?: number;
         };
         PatchStatus: {
@@ -797,6 +876,11 @@ export interface components {
             path: string;
             size: number;
             version: number;
+        };
+        RemovalRefusal: {
+            code: string;
+            hint: string;
+            message: string;
         };
         Repair: {
             at_risk_chunks: number;
@@ -885,6 +969,10 @@ export interface components {
             until_millis: number;
         };
         Right: "list" | "read" | "write" | "delete" | "manage";
+        ScanProgress: {
+            scanned_files: number;
+            total_files: number | null;
+        };
         Session: {
             expires_in_millis?: number | null;
             role: string;
@@ -966,6 +1054,7 @@ export interface components {
             capacity_bytes: number;
             file_bytes: number;
             history_bytes: number;
+            largest_trash: components["schemas"]["BucketTrash"][];
             limit?: components["schemas"]["LimitingDisk"] | null;
             metadata_bytes: number;
             part_bytes: number;
@@ -1059,10 +1148,31 @@ export interface components {
             inside?: string;
             kind: string;
             lost?: boolean;
+            owner?: string;
             path: string;
             size?: number;
             trashed_ago_millis: number;
             version?: number;
+        };
+        TreeUsagePage: {
+            ages: components["schemas"]["AgeUsage"][];
+            next_page_token: string | null;
+            owners: components["schemas"]["OwnerUsage"][];
+            progress: components["schemas"]["ScanProgress"];
+        };
+        UnixUserActivity: {
+            name?: string | null;
+            read_bytes_per_second: number;
+            requests_per_second: number;
+            uid: number;
+            written_bytes_per_second: number;
+        };
+        UnixUserUsage: {
+            bytes: number;
+            files: number;
+            implied: boolean;
+            name: string | null;
+            uid: number;
         };
         User: {
             created_millis: number;
@@ -1082,6 +1192,37 @@ export interface components {
             password?: string | null;
             quota_bytes?: number | null;
             role?: components["schemas"]["UserRole"] | null;
+        };
+        UserDefaults: {
+            quota_bytes: number | null;
+        };
+        UserDefaultsChange: {
+            quota_bytes?: number | null;
+        };
+        UserRemoval: {
+            account: {
+                created_millis: number;
+                enabled: boolean;
+                entries: number;
+                id: number;
+                name: string;
+                quota_bytes: number | null;
+                role: components["schemas"]["UserRole"];
+                used_bytes: number;
+            } | null;
+            buckets: components["schemas"]["Bucket"][];
+            changed: boolean;
+            dropped_stores: components["schemas"]["DroppedStore"][];
+            give_to: string | null;
+            grants: components["schemas"]["Grant"][];
+            groups: string[];
+            kept_grants: components["schemas"]["Grant"][];
+            keys: components["schemas"]["AccessKey"][];
+            links: components["schemas"]["Share"][];
+            mounts: components["schemas"]["EndedMount"][];
+            name: string;
+            refusal: components["schemas"]["RemovalRefusal"] | null;
+            stores: components["schemas"]["Store"][];
         };
         UserRole: "user" | "admin";
         Verification: {
@@ -1131,12 +1272,17 @@ export interface components {
 }
 export type AccessKey = components['schemas']['AccessKey'];
 export type AccessStatus = components['schemas']['AccessStatus'];
+export type Activity = components['schemas']['Activity'];
+export type ActivityRates = components['schemas']['ActivityRates'];
+export type ActivityRow = components['schemas']['ActivityRow'];
+export type AgeUsage = components['schemas']['AgeUsage'];
 export type AuditRecord = components['schemas']['AuditRecord'];
 export type BackupStatus = components['schemas']['BackupStatus'];
 export type BrokenLink = components['schemas']['BrokenLink'];
 export type Bucket = components['schemas']['Bucket'];
 export type BucketChange = components['schemas']['BucketChange'];
 export type BucketTier = components['schemas']['BucketTier'];
+export type BucketTrash = components['schemas']['BucketTrash'];
 export type BucketUsage = components['schemas']['BucketUsage'];
 export type Changed = components['schemas']['Changed'];
 export type Chunk = components['schemas']['Chunk'];
@@ -1151,8 +1297,10 @@ export type Difference = components['schemas']['Difference'];
 export type Disk = components['schemas']['Disk'];
 export type DiskMoves = components['schemas']['DiskMoves'];
 export type Divergence = components['schemas']['Divergence'];
+export type DroppedStore = components['schemas']['DroppedStore'];
 export type Durability = components['schemas']['Durability'];
 export type Emptied = components['schemas']['Emptied'];
+export type EndedMount = components['schemas']['EndedMount'];
 export type Entry = components['schemas']['Entry'];
 export type EntryDetails = components['schemas']['EntryDetails'];
 export type EntryKind = components['schemas']['EntryKind'];
@@ -1168,6 +1316,7 @@ export type Gateway = components['schemas']['Gateway'];
 export type Grant = components['schemas']['Grant'];
 export type GrantChange = components['schemas']['GrantChange'];
 export type Group = components['schemas']['Group'];
+export type HandOver = components['schemas']['HandOver'];
 export type Health = components['schemas']['Health'];
 export type History = components['schemas']['History'];
 export type HistoryChange = components['schemas']['HistoryChange'];
@@ -1193,6 +1342,7 @@ export type NewUser = components['schemas']['NewUser'];
 export type NodeChange = components['schemas']['NodeChange'];
 export type NodePlan = components['schemas']['NodePlan'];
 export type Overlay = components['schemas']['Overlay'];
+export type OwnerUsage = components['schemas']['OwnerUsage'];
 export type PageAccessKey = components['schemas']['Page_AccessKey'];
 export type PageAuditRecord = components['schemas']['Page_AuditRecord'];
 export type PageBucket = components['schemas']['Page_Bucket'];
@@ -1215,6 +1365,7 @@ export type ProcessInfo = components['schemas']['ProcessInfo'];
 export type PublicEntry = components['schemas']['PublicEntry'];
 export type ReadCache = components['schemas']['ReadCache'];
 export type Receipt = components['schemas']['Receipt'];
+export type RemovalRefusal = components['schemas']['RemovalRefusal'];
 export type Repair = components['schemas']['Repair'];
 export type Replica = components['schemas']['Replica'];
 export type Replication = components['schemas']['Replication'];
@@ -1224,6 +1375,7 @@ export type Restore = components['schemas']['Restore'];
 export type RestoredVersion = components['schemas']['RestoredVersion'];
 export type Retention = components['schemas']['Retention'];
 export type Right = components['schemas']['Right'];
+export type ScanProgress = components['schemas']['ScanProgress'];
 export type Session = components['schemas']['Session'];
 export type Shard = components['schemas']['Shard'];
 export type ShardReplica = components['schemas']['ShardReplica'];
@@ -1244,8 +1396,14 @@ export type StoreSummary = components['schemas']['StoreSummary'];
 export type Tier = components['schemas']['Tier'];
 export type Tolerance = components['schemas']['Tolerance'];
 export type TrashItem = components['schemas']['TrashItem'];
+export type TreeUsagePage = components['schemas']['TreeUsagePage'];
+export type UnixUserActivity = components['schemas']['UnixUserActivity'];
+export type UnixUserUsage = components['schemas']['UnixUserUsage'];
 export type User = components['schemas']['User'];
 export type UserChange = components['schemas']['UserChange'];
+export type UserDefaults = components['schemas']['UserDefaults'];
+export type UserDefaultsChange = components['schemas']['UserDefaultsChange'];
+export type UserRemoval = components['schemas']['UserRemoval'];
 export type UserRole = components['schemas']['UserRole'];
 export type Verification = components['schemas']['Verification'];
 export type Version = components['schemas']['Version'];
