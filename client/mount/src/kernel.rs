@@ -4,6 +4,9 @@ use futures::future::BoxFuture;
 
 use crate::state::node::{EntryName, NodeId};
 
+/// The kernel reads this much around every page fault. The mount reads ahead itself, once reads are sequential.
+pub(crate) const READ_AHEAD_BYTES: u32 = 64 << 10;
+
 /// The caches of the kernel. Each method begins its work at once, so its future need not be polled. The work may not
 /// end until other calls have been answered.
 pub trait KernelCache: Send + Sync {

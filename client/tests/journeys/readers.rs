@@ -50,17 +50,26 @@ async fn random_reads_fetch_only_their_ranges_of_the_opened_version() {
 #[tokio::test]
 async fn interleaved_and_reordered_runs_read_ahead_within_the_window() {
     let (fake, _client, reader, bytes) = with_reader(24 * MIB).await;
-    for step in 0..16 {
+    for step in 0..40 {
         for start in [0, 12 * MIB] {
             check_read(&reader, &bytes, start + (step ^ 1) * READ, READ).await;
         }
     }
-    let read = 2 * 16 * READ;
+    let read = 2 * 40 * READ;
     eventually("both windows to fill", async || asked_bytes(&fake) >= read + 2 * WINDOW).await;
     // Hedged reads can double the bytes.
     assert!(asked_bytes(&fake) <= 2 * (read + 2 * WINDOW), "{}", asked_bytes(&fake));
-    for offset in (14 * MIB..24 * MIB).step_by(READ + 1) {
+    for offset in (17 * MIB..24 * MIB).step_by(READ + 1) {
         check_read(&reader, &bytes, offset, READ + 1).await;
+    }
+}
+
+#[tokio::test]
+async fn unaligned_reads_in_either_direction_return_their_ranges() {
+    let (_fake, _client, reader, bytes) = with_reader(3 * MIB + 5).await;
+    let offsets = (20_000..bytes.len()).step_by(36 << 10);
+    for offset in offsets.clone().rev().chain(offsets) {
+        check_read(&reader, &bytes, offset, 36 << 10).await;
     }
 }
 

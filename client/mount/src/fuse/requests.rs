@@ -121,6 +121,7 @@ impl fuser::Filesystem for Dispatcher {
         let lacks = |missing| std::io::Error::other(format!("the kernel's FUSE lacks {missing:?}"));
         config.add_capabilities(required | optional & config.capabilities()).map_err(lacks)?;
         config.set_max_write(WRITE_BYTES_MAX).ok();
+        config.set_max_readahead(crate::kernel::READ_AHEAD_BYTES).ok();
         config.set_max_background(BACKGROUND_REQUESTS_MAX).ok();
         Ok(())
     }

@@ -1,5 +1,5 @@
 //! Random access to one version. [`ranges`] fetches any range, [`layout`] caches its lookups, and [`read_ahead`]
-//! fetches the ranges that sequential reads will need next. [`cached`] keeps fetched blocks on the local disk.
+//! fetches the ranges that [`runs`] of reads will need next. [`cached`] keeps fetched blocks on the local disk.
 //!
 //! Invariant (P3): a reader returns only bytes of the version that it was opened with, verified block by block.
 
@@ -8,6 +8,7 @@ mod holes;
 mod layout;
 pub(super) mod ranges;
 mod read_ahead;
+mod runs;
 
 use std::sync::Arc;
 
