@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use common::ids::VersionId;
 use common::path::RemotePath;
 use futures::future::BoxFuture;
 
@@ -12,7 +13,8 @@ use proto::load::v1::{GetUnixNamesRequest, ReportUnixUsersRequest};
 use proto::mounts::v1 as wire;
 use proto::names::v1::ResolveReply;
 
-use crate::download::Reader;
+use crate::disk_cache::DiskCache;
+use crate::download::{CachedFile, Reader};
 use crate::error::Error;
 use crate::handles::Mounts;
 use crate::routing::CallSpec;
@@ -174,6 +176,11 @@ impl<'a> Mounts<'a> {
     /// The size limit of files that the supernodes store inline, as last reported.
     pub fn inline_bytes_max(self) -> u64 {
         self.0.0.small_file_bytes_max()
+    }
+
+    /// Finds a small file in `cache`, without any request or I/O. `digest` is the stable digest of the version's entry.
+    pub fn cached_file(self, cache: &DiskCache, version: VersionId, digest: &[u8], size: u64) -> Option<CachedFile> {
+        CachedFile::find(&self.0.0, cache, version, digest, size)
     }
 
     /// Like [`crate::Client::open_reader`], for a version that [`Mounts::lookup`] has already resolved.

@@ -1,6 +1,7 @@
-//! A cache of chunk data on the local disk, for [readers](crate::download::Reader::with_cache).
+//! A cache of file content on the local disk, for [readers](crate::download::Reader::with_cache).
 //!
-//! The cache stores *pieces*: aligned parts of a chunk of up to 4 MiB. A piece has only the blocks that were read.
+//! The cache stores *pieces*: aligned parts of a chunk of up to 4 MiB, and small files. A piece has only the blocks
+//! that were read.
 //!
 //! Invariants:
 //! - Every block is verified whenever it is read (P3).
@@ -56,7 +57,7 @@ pub struct DiskCacheStatistics {
     pub files: u64,
     /// The bytes that readers got from the cache.
     pub hit_bytes: u64,
-    /// The bytes that readers got from chunkservers.
+    /// The bytes that readers got from the servers.
     pub miss_bytes: u64,
     /// Damaged pieces, and operations on the local disk that failed or timed out.
     pub errors: u64,
@@ -155,7 +156,8 @@ impl DiskCache {
         }
     }
 
-    pub(crate) fn is_enabled(&self) -> bool {
+    /// Whether the cache has a limit above 0.
+    pub fn is_enabled(&self) -> bool {
         self.0.bytes_max > 0
     }
 

@@ -58,7 +58,7 @@ pub(crate) use placement::placement;
 pub use placement::{PlacedChunk, PlacedCopy, PlacedFragment, Placement};
 pub(crate) use range::Extent;
 pub use range::{ByteRange, ParseRangeError};
-pub use reader::Reader;
+pub use reader::{CachedFile, Reader};
 pub use replica_state::ReplicaState;
 pub use sink::{FileOptions, Sink};
 

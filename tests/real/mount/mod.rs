@@ -10,6 +10,7 @@ mod machine;
 mod accepted_writes;
 mod appends;
 mod attributes;
+mod disk_cache;
 mod failover;
 mod growth;
 mod history;

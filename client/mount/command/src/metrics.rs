@@ -50,7 +50,7 @@ server::metrics! {
         cache_files: ReadGauge = "dbfs_mount_cache_files",
         /// Bytes that were read from the disk cache.
         cache_hit_bytes: ReadCounter = "dbfs_mount_cache_hit_bytes_total",
-        /// Bytes that the disk cache lacked, and that were read from chunkservers.
+        /// Bytes that the disk cache lacked, and that were read from the servers.
         cache_miss_bytes: ReadCounter = "dbfs_mount_cache_miss_bytes_total",
         /// Damaged files in the disk cache, and operations on it that failed or timed out.
         cache_errors: ReadCounter = "dbfs_mount_cache_errors_total",

@@ -40,7 +40,11 @@ impl OpenFiles {
         loop {
             let (view, location) = self.view_placed(id, offset..end).await?;
             let base = Arc::clone(&view.base);
-            let error = match self.servers.read_view(view, &location).await {
+            let read = match self.servers.read_delegated(id, &view).await {
+                Some(cached) => Ok(cached),
+                None => self.servers.read_view(view, &location).await,
+            };
+            let error = match read {
                 Ok(bytes) => {
                     self.context.counts.lock().read_bytes += bytes.len() as u64;
                     return Ok(bytes);

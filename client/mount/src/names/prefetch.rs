@@ -7,14 +7,14 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use common::ids::VersionId;
-use common::path::RemotePath;
 
 use super::{NameCache, Prefetched};
 use crate::attributes::Kind;
 use crate::data::base::Base;
 use crate::error::Result;
+use crate::servers::Servers;
 use crate::state::State;
-use crate::state::node::NodeId;
+use crate::state::node::{Location, NodeId};
 
 const FILE_BYTES_MAX: u64 = 128 << 10;
 /// How many entries of the directory are read ahead after a miss, and how many hits move the window.
@@ -47,7 +47,7 @@ impl NameCache {
     /// Call this before the first byte of a file is read.
     pub(crate) fn prefetch_files(self: &Arc<Self>, state: &mut State, id: NodeId) -> Result<()> {
         let Prefetched { files, hits } = &mut *self.prefetched.lock();
-        let mut next = siblings_after_miss(state, id)?;
+        let mut next = siblings_after_miss(&self.servers, state, id)?;
         if files.contains(&id) {
             *hits += 1;
             if hits.is_multiple_of(STEP_ENTRIES) {
@@ -56,8 +56,10 @@ impl NameCache {
         }
         let mut fetches = Vec::new();
         for id in next {
-            if let Some(base) = stored_base(state, id).filter(|it| it.size <= FILE_BYTES_MAX && !it.is_fetched()) {
-                fetches.push(Arc::clone(self).prefetch(base, state.tree.location(id)?.path));
+            if let Some(base) = stored_base(state, id).filter(|it| it.size <= FILE_BYTES_MAX)
+                && needs_request(&self.servers, state, id, &base)
+            {
+                fetches.push(Arc::clone(self).prefetch(base, state.tree.location(id)?));
                 files.retain(|other| *other != id);
                 files.push_back(id);
             }
@@ -72,10 +74,13 @@ impl NameCache {
     }
 
     /// A failure is left for the program's own read to report.
-    async fn prefetch(self: Arc<Self>, base: Arc<Base>, path: RemotePath) -> Option<()> {
+    async fn prefetch(self: Arc<Self>, base: Arc<Base>, at: Location) -> Option<()> {
         let _opening = base.opening.try_lock().ok()?;
         let permit = self.servers.reserve_base_memory(base.size)?;
-        let reader = self.servers.client.open_reader(&path, Some(VersionId::new(base.version))).await.ok()?;
+        let reader = match self.servers.open_leased(&base, &at).await {
+            Some(reader) => reader,
+            None => self.servers.client.open_reader(&at.path, Some(VersionId::new(base.version))).await.ok()?,
+        };
         base.keep_bytes(
             reader.with_cache(&self.servers.cache).read_parts(0, base.size).await.ok()?.concat().into(),
             permit,
@@ -89,14 +94,15 @@ fn next_in_walk(state: &State, id: NodeId, kind: Kind, count: usize) -> Vec<Node
 }
 
 /// Records a read of the file. Returns the next entries if it needs a request, and the previous file was read last.
-fn siblings_after_miss(state: &mut State, id: NodeId) -> Result<Vec<NodeId>> {
+fn siblings_after_miss(servers: &Servers, state: &mut State, id: NodeId) -> Result<Vec<NodeId>> {
     let node = state.tree.node(id)?;
     let parent = node.parent;
     let name = node.place.name.clone();
-    let is_fetched = node.file()?.content().base.is_fetched();
+    let base = Arc::clone(&node.file()?.content().base);
+    let is_miss = needs_request(servers, state, id, &base);
     let directory = state.tree.directory(parent)?;
     let last_read = directory.last_read.replace(id);
-    if is_fetched {
+    if !is_miss {
         return Ok(Vec::new());
     }
     let entries = |from, to| directory.children.range::<str, _>((from, to)).map(|(_, id)| *id);
@@ -104,6 +110,10 @@ fn siblings_after_miss(state: &mut State, id: NodeId) -> Result<Vec<NodeId>> {
     let after = entries(Bound::Excluded(&*name), Bound::Unbounded).take(STEP_ENTRIES).collect();
     let is_in_order = before.into_iter().find(|id| stored_base(state, *id).is_some()) == last_read;
     Ok(if is_in_order { after } else { Vec::new() })
+}
+
+fn needs_request(servers: &Servers, state: &mut State, id: NodeId, base: &Base) -> bool {
+    !base.is_fetched() && servers.find_delegated(state, id, base).is_none()
 }
 
 /// The base of a regular file that is not empty and has no unpublished changes.

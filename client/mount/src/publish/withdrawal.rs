@@ -37,7 +37,7 @@ impl Withdrawal {
     /// Returns false if the file has changed, has moved, or has another name.
     async fn send(&self, servers: &Servers, time: i64) -> Result<bool> {
         let Location { number, place, .. } = &self.location;
-        let current = servers.ask(place, false).await?.node.filter(|node| node.other_names == 0);
+        let current = servers.ask(place).await?.node.filter(|node| node.other_names == 0);
         if current.and_then(|node| node.entry).is_none_or(|entry| entry.version != self.empty.version) {
             return Ok(false);
         }

@@ -123,6 +123,10 @@ impl Servers {
         if let Some(reader) = base.reader() {
             return Ok(reader);
         }
+        if let Some(reader) = Box::pin(self.open_leased(base, at)).await {
+            base.set_reader(Some(reader.clone()));
+            return Ok(reader);
+        }
         let reader = match self.call(|| self.client.open_reader(&at.path, Some(VersionId::new(base.version)))).await {
             Err(Error { errno: Errno::STALE | Errno::ISDIR, .. }) => self
                 .reader_of(base, self.ask_for_file(at, true).await?.content)

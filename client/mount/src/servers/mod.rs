@@ -1,8 +1,9 @@
 //! [`Servers`]: the mount's requests, which outlast an outage.
 //!
 //! No request has a deadline. It is repeated for as long as its failure may pass, and the caller decides how long to
-//! wait. `gather.rs` reads content, and `refresh.rs` brings nodes up to date.
+//! wait. `gather.rs` reads content, `cached.rs` avoids that for small files, and `refresh.rs` brings nodes up to date.
 
+mod cached;
 mod gather;
 pub(crate) mod refresh;
 
@@ -130,9 +131,8 @@ impl Servers {
         }
     }
 
-    pub(crate) async fn ask(&self, place: &wire::Place, with_content: bool) -> Result<wire::LookupReply> {
-        let request = || wire::LookupRequest { with_content, ..self.lookup_request(place, 0) };
-        self.call(|| self.client.mounts().lookup(request())).await
+    pub(crate) async fn ask(&self, place: &wire::Place) -> Result<wire::LookupReply> {
+        self.call(|| self.client.mounts().lookup(self.lookup_request(place, 0))).await
     }
 
     /// Like [`Servers::ask`], but follows a file that has moved.

@@ -27,7 +27,9 @@ impl Servers {
                 let tree = &mut self.context.working_state()?.tree;
                 (tree.place(parent, name)?, tree.begin_request(self.context.now()))
             };
-            let reply = self.ask(&place, with_content).await?;
+            let request = wire::LookupRequest { with_content, ..self.lookup_request(&place, 0) };
+            let known = self.base_at(parent, name);
+            let reply = self.call(|| self.look_up(request.clone(), known.as_deref())).await?;
             if let Some(fetched) = self.absorb_entry(parent, name, reply, asked)? {
                 return Ok(fetched);
             }
@@ -49,7 +51,8 @@ impl Servers {
                 wire::LookupRequest { path, with_content, ..self.lookup_request(&tree.place(parent, name)?, 0) };
             (request, tree.begin_request(self.context.now()))
         };
-        let reply = self.call(|| self.client.mounts().lookup(request.clone())).await?;
+        let known = self.base_at(parent, name);
+        let reply = self.call(|| self.look_up(request.clone(), known.as_deref())).await?;
         if reply.place == request.place { self.absorb_entry(parent, name, reply, asked) } else { Ok(None) }
     }
 

@@ -127,7 +127,7 @@ impl Uploader {
         if job.target.conflict_path.is_empty() {
             return None;
         }
-        match self.servers.ask(&job.conflict_place(), false).await {
+        match self.servers.ask(&job.conflict_place()).await {
             Ok(reply) => Some(reply.node?.inode?.number),
             // The directory is gone, so the copy is at its whole path. Later writes make further copies.
             Err(Error { errno: Errno::STALE, .. }) => job.target.inode.map(|inode| inode.number),

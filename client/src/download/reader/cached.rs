@@ -1,4 +1,4 @@
-//! Reads chunks through a disk cache.
+//! Reads chunks and small files through a disk cache.
 //!
 //! Invariant (P3): a key names immutable bytes by a cluster's random id and an id that the servers have assigned, so a
 //! piece is never stale, and never belongs to another file or installation. A digest alone would not do, because the
@@ -9,21 +9,29 @@
 //!
 //! A piece has two kinds of keys. Its *chunk key* stays the same if an update keeps the chunk, but depends on the
 //! cluster that sent the manifest. Its *version keys*, one for each cluster that stores it, come from the ticket.
+//!
+//! A small file that was fetched as a whole and matches its digest has a *file key* instead. That needs only the file's
+//! entry, so a [`CachedFile`] is found without any request. It has the version, because an uploader who claims the
+//! digest of another file must not get that file's content.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use common::cache::derive_key;
-use common::ids::AttemptId;
+use common::digest::ChunkHasher;
+use common::ids::{AttemptId, VersionId};
 use common::time::Instant;
 use common::units::BLOCK_BYTES;
 use futures::future::BoxFuture;
 use proto::ticket::v1::Location;
 
+use crate::buffer::BufferPool;
 use crate::disk_cache::{Blocks, DiskCache, PIECE_BYTES_MAX};
+use crate::download::in_order::hash;
 use crate::download::manifest::{Chunk, Version};
 use crate::download::range::Extent;
 use crate::error::Error;
+use crate::routing::Router;
 use crate::ticket::locations;
 
 /// How long a confirmation lasts if the ticket lasts longer. Only the servers know whether its login has ended.
@@ -42,6 +50,14 @@ pub(super) struct CachedReads {
 enum Right {
     Confirmed { until: Instant },
     Unconfirmed { until: Instant },
+}
+
+/// A small file that a disk cache probably has. Its user must know that the file may be read.
+pub struct CachedFile {
+    cache: DiskCache,
+    buffers: BufferPool,
+    key: AttemptId,
+    size: u64,
 }
 
 /// A read within one piece. All ranges are relative to the chunk.
@@ -74,6 +90,29 @@ impl PieceRead {
     }
 }
 
+impl CachedFile {
+    pub(crate) fn find(
+        router: &Router,
+        cache: &DiskCache,
+        version: VersionId,
+        digest: &[u8],
+        size: u64,
+    ) -> Option<Self> {
+        let key = cache.is_enabled().then(|| file_key(router, version, digest, size))??;
+        cache.may_contain(key).then(|| Self { cache: cache.clone(), buffers: router.buffers.clone(), key, size })
+    }
+
+    /// Returns `length` bytes from `offset`, or fewer at the end of the file. Returns `None` if they are not cached.
+    pub fn read(&self, offset: u64, length: u64) -> BoxFuture<'_, Option<Bytes>> {
+        Box::pin(async move {
+            let wanted = Some(Extent::clamped(offset, length, self.size)).filter(|wanted| wanted.length() > 0)?;
+            let read = PieceRead::new(wanted, self.size);
+            let frames = self.cache.read(self.key, read.blocks(), self.buffers.clone()).await?;
+            Some(read.trim(&frames).concat().into())
+        })
+    }
+}
+
 impl CachedReads {
     /// `resolved` is the time at which the reader was opened.
     pub(super) fn new(cache: DiskCache, resolved: Instant) -> Self {
@@ -86,7 +125,19 @@ impl CachedReads {
             return None;
         }
         let read = PieceRead::new(wanted, part.size);
-        self.look_up(part, &version_keys(part, 0, read.piece), &read).await
+        let keys = Vec::from_iter(file_key_of(part).into_iter().chain(version_keys(part, 0, read.piece)));
+        self.look_up(part, &keys, &read).await
+    }
+
+    /// Stores a file that the supernodes have sent, and that was verified on arrival.
+    pub(super) async fn keep_inline(&self, file: &Version) {
+        if let Some(content) = &file.content
+            && let Some(key) = file_key_of(file)
+            && !self.cache.may_contain(key)
+        {
+            let read = PieceRead::new(Extent::whole(file.size), file.size);
+            self.cache.write(key, read.blocks(), vec![content.clone()]).await;
+        }
     }
 
     /// Returns the range `wanted` of `chunk`. Calls `fetch` for the ranges that are not cached.
@@ -107,8 +158,9 @@ impl CachedReads {
             }
             let fetched = fetch(read.aligned).await?;
             frames.extend(read.trim(&fetched));
-            if let Some(key) = keys.first() {
-                self.cache.write(*key, read.blocks(), fetched).await;
+            if let Some(key) = Box::pin(verified_file_key(part, read.aligned, &fetched)).await.or(keys.first().copied())
+            {
+                self.cache.write(key, read.blocks(), fetched).await;
             }
         }
         Ok(frames)
@@ -144,7 +196,27 @@ impl CachedReads {
     }
 }
 
-/// The keys under which `piece` may be cached. New blocks are stored under the first.
+/// The CA stands for the installation, whose version ids mean nothing in another one.
+fn file_key(router: &Router, version: VersionId, digest: &[u8], size: u64) -> Option<AttemptId> {
+    let ca = router.settings.ca_pem.as_bytes();
+    let fields: [&[u8]; 4] = [&version.get().to_be_bytes(), &size.to_be_bytes(), digest, ca];
+    (1..=PIECE_BYTES_MAX).contains(&size).then(|| derive_key("dbfs disk cache file key 1", &fields))
+}
+
+/// `None` for a part of a file, and for the content below patches.
+fn file_key_of(file: &Version) -> Option<AttemptId> {
+    let digest = file.entry.stable_digest().filter(|_| file.part.is_none())?;
+    file_key(&file.router, file.version, digest.bytes(), file.size)
+}
+
+/// The file key, if `frames`, which are the range `fetched` of a chunk, are the whole file.
+async fn verified_file_key(file: &Version, fetched: Extent, frames: &[Bytes]) -> Option<AttemptId> {
+    let key = (fetched == Extent::whole(file.size)).then(|| file_key_of(file))??;
+    let hasher = hash(ChunkHasher::new(0), frames).await.ok()?;
+    (hasher.finish_single() == file.digest).then_some(key)
+}
+
+/// The keys under which `piece` may be cached. New blocks are stored under the first, unless they have a file key.
 fn keys(part: &Version, chunk: &Chunk, piece: Extent) -> Vec<AttemptId> {
     let mut keys = version_keys(part, chunk.offset, piece);
     if piece.length() < part.size && !chunk.is_routed {

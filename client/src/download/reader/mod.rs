@@ -24,6 +24,7 @@ use crate::disk_cache::DiskCache;
 use crate::error::Error;
 use crate::model::Entry;
 use crate::routing::Router;
+pub use cached::CachedFile;
 use cached::CachedReads;
 use holes::Holes;
 use ranges::RangeReader;
@@ -61,7 +62,7 @@ impl Reader {
         Version::from_reply(router, &path, content).map(Self::new)
     }
 
-    /// Makes a new reader and its clones read chunks through `cache`. A reader keeps the first cache that it gets.
+    /// Makes a new reader and its clones read through `cache`. A reader keeps the first cache that it gets.
     #[must_use]
     pub fn with_cache(self, cache: &DiskCache) -> Self {
         if cache.is_enabled() {

@@ -189,6 +189,9 @@ impl RangeReader {
             None => (wanted.end.min(window.extent.end), Stored::InMemory(None)),
             Some(fetch) if fetch.start > wanted.start => (fetch.start, Stored::InMemory(None)),
             Some(fetch) if version.content.is_some() => {
+                if let Some(cache) = self.cache.get() {
+                    Box::pin(cache.keep_inline(version)).await;
+                }
                 let content = fetch.relative_to(version.offset()).slice(version.content.as_slice()).pop();
                 (fetch.end, Stored::InMemory(content))
             }

@@ -2,6 +2,7 @@
 
 use proto::error::RpcError;
 use proto::mounts::v1 as wire;
+use proto::names::v1::ResolveReply;
 
 use crate::context::call::Call;
 use crate::context::convert;
@@ -44,13 +45,21 @@ async fn run_lookup(
             .await?;
         return Ok(wire::LookupReply { limits: Some(limits), ..Default::default() });
     }
+    let known_digest = request.known_digest.clone();
     let (reply, found) = call.read(move |tables| nodes::lookup(tables, session.caller(tables)?, &request, now)).await?;
     charge_bucket(call, reply.node.as_ref());
-    let content = match found {
+    let mut content = match found {
         Some(found) => Some(resolve::reply(call, session, found, true).await?),
         None => None,
     };
-    Ok(wire::LookupReply { content, ..reply })
+    let omits_known_content = content.as_mut().is_some_and(|content| omit_known_content(content, &known_digest));
+    Ok(wire::LookupReply { content, omits_known_content, ..reply })
+}
+
+/// Returns whether `reply` had the whole content of a file with `digest`.
+fn omit_known_content(reply: &mut ResolveReply, digest: &[u8]) -> bool {
+    let is_known = reply.part.is_none() && reply.entry.as_ref().is_some_and(|entry| *entry.digest == *digest);
+    reply.content.take_if(|_| is_known).is_some()
 }
 
 pub(crate) async fn directory(

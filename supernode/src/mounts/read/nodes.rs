@@ -167,7 +167,7 @@ pub(crate) fn lookup(
         }
     }
     let place = Some(place).filter(|_| request.number != 0 || !request.path.is_empty());
-    Ok((wire::LookupReply { node: Some(node), content: None, lock: lock.into(), limits: None, place }, content))
+    Ok((wire::LookupReply { node: Some(node), lock: lock.into(), place, ..Default::default() }, content))
 }
 
 /// The start of the content of `entry`. Returns `None` for a directory, or if the caller must wait for a fold.
