@@ -39,7 +39,8 @@ impl Limits {
             let owner = client.users().whoami().await?;
             return Ok(Self { free_bytes: free(owner.quota, owner.used), ..planned });
         };
-        let request = GetBucketSettingsRequest { bucket: bucket.to_owned(), with_encryption: true, with_rules: false };
+        let request =
+            GetBucketSettingsRequest { bucket: bucket.to_owned(), with_encryption: true, ..Default::default() };
         let reply = client.objects().bucket_settings(request).await?;
         let requires_encryption = reply.settings.is_some_and(|settings| settings.requires_encryption);
         if requires_encryption && !reply.encrypted {

@@ -87,13 +87,13 @@ impl Call {
 
     /// Needs the right to manage the bucket.
     pub(super) async fn settings_with_rules(&self) -> Result<GetBucketSettingsReply> {
-        let request = GetBucketSettingsRequest { bucket: self.bucket(), with_rules: true, with_encryption: false };
+        let request = GetBucketSettingsRequest { bucket: self.bucket(), with_rules: true, ..Default::default() };
         Ok(self.caller.objects().bucket_settings(request).await?)
     }
 
     /// Fails unless all servers encrypt their data.
     pub(super) async fn require_encryption(&self) -> Result<()> {
-        let request = GetBucketSettingsRequest { bucket: self.bucket(), with_rules: false, with_encryption: true };
+        let request = GetBucketSettingsRequest { bucket: self.bucket(), with_encryption: true, ..Default::default() };
         match self.caller.objects().bucket_settings(request).await?.encrypted {
             true => Ok(()),
             false => Err(Error::unsupported(SSE_S3)),

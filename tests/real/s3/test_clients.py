@@ -129,6 +129,29 @@ def test_pyarrow_writes_and_reads_parquet(s3, bucket):
     assert keys(s3, bucket) == ["all.parquet"]
 
 
+def test_pyarrow_writes_a_data_set_with_a_key_for_its_directory(s3, bucket):
+    dbfs("mkdir", f"/{bucket}/lab")
+    key = create_key("--path", f"/{bucket}/lab/project")
+    files = pyarrow.fs.S3FileSystem(
+        access_key=key[0], secret_key=key[1], region=REGION, endpoint_override=ENDPOINT, tls_ca_file_path=CA
+    )
+    table = pa.table({"id": [1, 2], "label": ["cat", "dog"]})
+    pq.write_to_dataset(table, f"{bucket}/lab/project/set", partition_cols=["label"], filesystem=files)
+    assert pq.read_table(f"{bucket}/lab/project/set", filesystem=files).num_rows == 2
+
+    writer = connect(key)
+    reader = connect(create_key("--path", f"/{bucket}/lab/project", "--rights", "list,read"))
+    for client, options in [
+        (reader, {"Key": "lab/"}),
+        (writer, {"Key": "lab/other/"}),
+        (writer, {"Key": "lab"}),
+        (writer, {"Key": "lab/", "Body": b"content"}),
+        (writer, {"Key": "lab/", "Metadata": {"colour": "red"}}),
+    ]:
+        assert error_of(client.put_object, Bucket=bucket, **options) == "AccessDenied", options
+    assert all(name.startswith("lab/project/") for name in keys(s3, bucket))
+
+
 @pytest.mark.parametrize("size", [0, 1000, 3 * MIB + 1])
 def test_boto3_payload_form_follows_the_scheme(bucket, size):
     s3, forms = connect(), []

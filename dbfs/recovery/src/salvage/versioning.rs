@@ -159,7 +159,7 @@ impl Versioning {
 
 /// Reports a loss unless all servers of the target encrypt their data.
 fn require_encryption(target: &Installation, report: &Report, bucket: &str) -> Result<(), Failure> {
-    let request = GetBucketSettingsRequest { bucket: bucket.to_owned(), with_rules: false, with_encryption: true };
+    let request = GetBucketSettingsRequest { bucket: bucket.to_owned(), with_encryption: true, ..Default::default() };
     let failure = match target.find(target.client.objects().bucket_settings(request)) {
         Ok(Some(reply)) if !reply.encrypted => {
             Failure::of(ErrorCode::BucketState, "not all servers of the target encrypt their data")

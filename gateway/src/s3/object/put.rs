@@ -8,7 +8,9 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::upload::{Condition, UploadOptions};
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{BucketSettings, Change, Description, Digests, ObjectWrite, SetDigests, VersioningState};
+use proto::objects::v1::{
+    BucketSettings, Change, Description, Digests, GetBucketSettingsRequest, ObjectWrite, SetDigests, VersioningState,
+};
 use proto::objects::{Purpose, path_of_key};
 
 use super::{conditions, description, set_header};
@@ -24,6 +26,9 @@ use crate::transfer::upload::{self, AbortGuard};
 
 /// S3's limit for one request.
 const PAYLOAD_BYTES_MAX: u64 = 5 << 30;
+/// A request with a header that begins like this asks for more than a directory.
+const OBJECT_HEADERS: [&str; 7] =
+    ["if-", "x-amz-meta-", "x-amz-tagging", "x-amz-object-lock-", "x-amz-acl", "x-amz-grant-", ENCRYPTION];
 
 pub(in crate::s3) struct StoredObject {
     pub(in crate::s3) digests: Digests,
@@ -100,6 +105,12 @@ impl Content {
 
 pub(in crate::s3) async fn put(call: &Call, payload: Payload) -> Result<Response> {
     let (caller, expected) = (&call.caller, ExpectedDigests::from_headers(call, true)?);
+    if payload.length == Some(0) && Box::pin(marks_existing_parent(call)).await {
+        let Content::Whole(WholeContent { digests, .. }) = Content::receive(call, payload, expected).await? else {
+            return Err(Error::internal("the content is not in memory"));
+        };
+        return Ok(StoredObject { digests, version_id: None, encrypted: false }.headers().into_response());
+    }
     let (known, bucket) = (&caller.exchange.gateway.s3_hints.versioning, (caller.user.id, call.bucket()));
     let may_assume = upload::whole_length(caller, payload.length).is_some() && !description::needs_settings(call);
     let stored = match known.get(&bucket).filter(|_| may_assume) {
@@ -112,6 +123,19 @@ pub(in crate::s3) async fn put(call: &Call, payload: Payload) -> Result<Response
         }
     };
     Ok(stored.headers().into_response())
+}
+
+/// Whether the key is the marker of an existing directory above the paths that the caller may write. pyarrow writes
+/// the markers of all parents, as `mkdir -p` creates them, and gives up if one is refused.
+async fn marks_existing_parent(call: &Call) -> bool {
+    let Some(key) = call.address.key.strip_suffix('/') else { return false };
+    let Ok(path) = path_of_key(&call.address.bucket, key) else { return false };
+    if call.headers.keys().any(|name| OBJECT_HEADERS.iter().any(|prefix| name.as_str().starts_with(prefix))) {
+        return false;
+    }
+    let request = GetBucketSettingsRequest { bucket: call.bucket(), directory: path.to_string(), ..Default::default() };
+    call.caller.objects().bucket_settings(request).await.is_ok_and(|reply| reply.leads_to_writable)
+        && call.caller.stat(&path).await.is_ok_and(|entry| !entry.is_file())
 }
 
 /// Describes the new version, and updates the hint about its bucket.

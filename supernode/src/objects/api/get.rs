@@ -166,7 +166,7 @@ pub(crate) async fn bucket_settings(
     request: wire::GetBucketSettingsRequest,
 ) -> Result<wire::GetBucketSettingsReply, RpcError> {
     let session = LoginSession::authenticate(&call).await?;
-    let wire::GetBucketSettingsRequest { bucket, with_rules, with_encryption } = request;
+    let wire::GetBucketSettingsRequest { bucket, with_rules, with_encryption, directory } = request;
     let query = move |tables: &Connection| {
         let (caller, path) = (session.caller(tables)?, by_key::bucket_path(&bucket)?);
         let bucket = match with_rules {
@@ -187,6 +187,7 @@ pub(crate) async fn bucket_settings(
             encrypted: false,
             public_paths: public_paths.collect(),
             public_acl: !public::acl_rights(tables, &bucket.name)?.is_empty(),
+            leads_to_writable: !directory.is_empty() && leads_to_writable(tables, caller, &directory)?,
         }))
     };
     let Some(mut reply) = call.read(query).await? else {
@@ -197,4 +198,10 @@ pub(crate) async fn bucket_settings(
         reply.encrypted = all_servers_encrypt(&call.context).await?;
     }
     Ok(reply)
+}
+
+fn leads_to_writable(tables: &Connection, caller: Caller, directory: &str) -> Result<bool, ApplyError> {
+    let path = convert::parse_path(directory)?;
+    Ok(!rules::rights(tables, caller, &path)?.contains(Rights::WRITE)
+        && rules::has_any_below(tables, caller, &path, Rights::WRITE)?)
 }
