@@ -38,13 +38,21 @@ use crate::private::check_private;
 use crate::time::WallTime;
 pub use authority::{Authority, Replacement, canonical_host, certificate_in};
 pub use certificate::{
-    CertificateContent, Error, Role, ca_pin, digest_of_key, expected_name, expiry_of, fingerprint, is_cluster_name,
-    key_of, peer_has_role, to_pem, validity_in,
+    CertificateContent, Error, Role, ca_pin, digest_of_key, expected_name, expiry_of, extract_certificates,
+    fingerprint, is_cluster_name, key_of, peer_has_role, to_pem, validity_in,
 };
 use certificate::{is_issued_by, parse_certificates, read_text, write_file};
 pub use keys::{ensure_key, install_certificate};
 pub use trust::own_authorities;
 pub use unverified::unverified_client_config;
+
+/// Where Debian, Red Hat, SUSE and Alpine keep the system's CA certificates.
+pub const SYSTEM_CA_FILES: [&str; 4] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+];
 
 /// ALPN of the control plane: gRPC over HTTP/2.
 pub const ALPN_CONTROL: &[u8] = b"h2";

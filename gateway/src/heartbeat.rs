@@ -20,6 +20,7 @@ pub(crate) async fn run(gateway: &Gateway, name: String) {
     seams.readiness.set_quorum(move || registered.get() == 1);
     let mut report = GatewayReport::default();
     (report.name, report.url, report.s3_url) = (name, gateway.url.clone(), gateway.s3_url.clone());
+    report.s3_region = gateway.s3_region();
     let report = Mutex::new(report);
     seams.shutdown.guard(Box::pin(join(send_heartbeats(gateway, &report), check_links(gateway, &report)))).await;
     let mut report = report.into_inner();

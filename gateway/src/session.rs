@@ -39,6 +39,9 @@ struct Session {
     /// The endpoint for S3 clients, if this gateway serves S3.
     #[serde(skip_serializing_if = "Option::is_none")]
     s3_url: Option<String>,
+    /// The region for S3 clients, if this gateway serves S3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    s3_region: Option<String>,
     /// The address for WebDAV clients.
     webdav_url: String,
 }
@@ -47,7 +50,16 @@ impl Session {
     fn new(gateway: &Gateway, user: User) -> Self {
         let (s3_url, webdav_url) = (gateway.s3_url.clone(), format!("{}/dav/", gateway.url));
         let role = if user.role == Role::Admin { "admin" } else { "user" };
-        Self { user: user.name, role, single_sign_on: false, token: None, expires_in_millis: None, s3_url, webdav_url }
+        Self {
+            user: user.name,
+            role,
+            single_sign_on: false,
+            token: None,
+            expires_in_millis: None,
+            s3_url,
+            s3_region: gateway.s3_region(),
+            webdav_url,
+        }
     }
 }
 

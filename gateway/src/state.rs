@@ -49,3 +49,10 @@ pub(crate) struct Shared {
     pub(crate) appends: Cache<(UserId, UploadId), Arc<tokio::sync::RwLock<()>>>,
     pub(crate) s3_hints: crate::s3::Hints,
 }
+
+impl Shared {
+    /// `None` if the gateway does not serve S3.
+    pub(crate) fn s3_region(&self) -> Option<String> {
+        self.s3_url.as_ref().map(|_| self.config.s3.region.clone())
+    }
+}

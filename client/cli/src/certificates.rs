@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::tls::{self, ALPN_CONTROL, Role, expiry_of};
+use common::tls::{self, ALPN_CONTROL, CertificateContent, Role, expiry_of};
 use futures::stream::{self, StreamExt};
 use rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::TlsConnector;
@@ -59,6 +59,20 @@ pub async fn unverified_certificate(
     let config = tls::unverified_client_config();
     let chain = shake_hands(context, &TlsConnector::from(Arc::new(config)), address, name, ANSWER_MAX).await?;
     chain.into_iter().next().ok_or_else(|| "the server presented no certificate".to_owned())
+}
+
+/// Whether the clients of the gateway at `url` must trust `ca_pem`. True if its certificate cannot be seen from here.
+pub(crate) async fn needs_own_ca(context: &Context, url: &str, ca_pem: &str) -> Result<bool, Failure> {
+    let Some(authority) = url.strip_prefix("https://") else { return Ok(false) };
+    let address =
+        if common::address::parse(authority).is_ok() { authority.to_owned() } else { format!("{authority}:443") };
+    let host = address.rsplit_once(':').map_or(authority, |(host, _)| host).trim_matches(['[', ']']);
+    let Ok(name) = ServerName::try_from(host.to_owned()) else { return Ok(true) };
+    let Ok(shown) = unverified_certificate(context, &address, name.clone()).await else { return Ok(true) };
+    // A `certificate_file` has no role, although the same CA may have issued it.
+    let connector = TlsConnector::from(Arc::new(tls::client_config(ca_pem, b"http/1.1")?));
+    Ok(CertificateContent::read(&shown).is_some()
+        || shake_hands(context, &connector, &address, name, ANSWER_MAX).await.is_ok())
 }
 
 async fn shake_hands(

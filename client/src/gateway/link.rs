@@ -31,6 +31,8 @@ pub struct GatewayReport {
     pub url: String,
     /// The S3 endpoint; `None` if the gateway does not serve S3.
     pub s3_url: Option<String>,
+    /// The region that its buckets report.
+    pub s3_region: Option<String>,
     /// If true, the supernodes remove the gateway from their registry.
     pub stopping: bool,
     /// CPU use, from 0 to 1000.
@@ -51,8 +53,8 @@ impl GatewayReport {
     fn to_request(&self, is_broadcast: bool) -> wire::HeartbeatRequest {
         let Self { cpu_permille, memory_permille, requests_active, received_bytes, sent_bytes, .. } = *self;
         let load = wire::GatewayLoad { cpu_permille, memory_permille, requests_active, received_bytes, sent_bytes };
-        let Self { name, url, s3_url, stopping, unreachable, .. } = self.clone();
-        wire::HeartbeatRequest { name, url, s3_url, stopping, load: Some(load), unreachable, is_broadcast }
+        let Self { name, url, s3_url, s3_region, stopping, unreachable, .. } = self.clone();
+        wire::HeartbeatRequest { name, url, s3_url, s3_region, stopping, load: Some(load), unreachable, is_broadcast }
     }
 }
 

@@ -21,6 +21,9 @@ pub struct GatewayStatus {
     pub url: String,
     /// Its S3 endpoint, without a trailing slash; null if it does not serve S3.
     pub s3_url: Option<String>,
+    /// The region that its buckets report; `None` if it has not named one.
+    #[serde(skip)]
+    pub s3_region: Option<String>,
     /// `live`, or `silent` after 5 s without a heartbeat, which makes `health` `degraded`.
     #[schema(value_type = String)]
     pub state: GatewayState,
@@ -58,6 +61,7 @@ impl From<wire::GatewayStatus> for GatewayStatus {
             name: wire.name,
             url: wire.url,
             s3_url: wire.s3_url,
+            s3_region: wire.s3_region,
             state: if wire.live { GatewayState::Live } else { GatewayState::Silent },
             heartbeat_age: Duration::from_millis(wire.heartbeat_age_millis),
             cpu_permille: load.cpu_permille,

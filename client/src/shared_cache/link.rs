@@ -12,6 +12,7 @@ use std::time::Duration;
 use common::net::{Connection, Network};
 use common::task;
 use common::time::Clock;
+use common::tls::SYSTEM_CA_FILES;
 use futures::future::BoxFuture;
 use redis::aio::MultiplexedConnection;
 use redis::{
@@ -27,14 +28,6 @@ use tokio_util::task::AbortOnDropHandle;
 
 const INVALID_URL: &str = "its URL is not redis[s]://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE] or unix:///PATH; \
     special characters in a password must be percent-encoded";
-
-/// Where Debian, Red Hat, SUSE and Alpine keep the system's CA certificates.
-const SYSTEM_CA_FILES: [&str; 4] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-    "/etc/ssl/cert.pem",
-];
 
 /// An authenticated connection on which a read has succeeded. Dropping it closes the socket.
 pub(super) struct Link {

@@ -127,6 +127,14 @@ pub fn ca_pin(ca_pem: &str) -> Result<[u8; 16], Error> {
     Ok(*digest_of_ca(ca_pem)?.as_bytes().first_chunk().expect("a digest has 32 bytes"))
 }
 
+/// The certificates in `ca_pem` as PEM, without any other text, such as a key.
+///
+/// # Errors
+/// `ca_pem` holds no certificate.
+pub fn extract_certificates(ca_pem: &str) -> Result<String, Error> {
+    Ok(parse_certificates(Path::new("the CA certificate"), ca_pem)?.iter().map(to_pem).collect())
+}
+
 fn digest_of_ca(ca_pem: &str) -> Result<blake3::Hash, Error> {
     let all = parse_certificates(Path::new("the CA certificate"), ca_pem)?;
     Ok(all.first().map(|certificate| blake3::hash(certificate)).unwrap_or_else(|| blake3::hash(b"")))

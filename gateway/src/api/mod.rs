@@ -11,6 +11,7 @@ pub(crate) mod page;
 mod activity;
 mod audit;
 mod buckets;
+mod ca;
 mod changes;
 mod copies;
 mod entries;
@@ -72,6 +73,7 @@ pub(crate) fn routes() -> OpenApiRouter<Gateway> {
         .routes(routes!(grants::explain_rights))
         .routes(routes!(keys::list_keys, keys::create_key))
         .routes(routes!(keys::revoke_key))
+        .routes(routes!(ca::get_ca))
         .routes(routes!(shares::list_shares, shares::create_share))
         .routes(routes!(shares::revoke_share))
         .routes(routes!(audit::read_audit))

@@ -178,6 +178,7 @@ pub(super) const SUCCESSES: &[(&str, &[&str])] = &[
     ("group delete", &["group", "delete", "--yes", "team"]),
     ("key --dry-run", &["key", "create", "-n"]),
     ("key create", &["key", "create", "--name", "CI", "--path", "/admin/t", "--expires", "90d"]),
+    ("key create --s3", &["key", "create", "--s3"]),
     ("csi restore-keys", &["csi", "restore-keys"]),
     ("key list", &["key", "list"]),
     ("key revoke", &["key", "revoke", "@key"]),

@@ -45,6 +45,9 @@ const KEY_VALUE: &str = "docs/kv.md";
 const S3: &str = "docs/s3.md";
 const WEBHOOKS: &str = "docs/webhooks.md";
 
+/// A page that starts an installation, and needs FUSE and the Python packages in `python.txt`.
+const PYTHON: &str = "docs/python.md";
+
 /// A page that continues from the manually created installation.
 const CERTIFICATES: &str = "docs/operate/upgrade-and-certificates.md";
 const BY_HAND: &str = "docs/install/by-hand.md";
@@ -184,6 +187,25 @@ fn s3_examples_work() {
     }
 }
 
+/// The packages are large, and s3fs needs another botocore than the AWS CLI, so they have an environment of their own.
+#[test]
+#[ignore = "soak"]
+fn python_examples_work() {
+    let environment = concat!(env!("CARGO_TARGET_TMPDIR"), "/python-page");
+    // The isolated process has no network, and finds the packages installed.
+    let script =
+        r#"python3 -m venv "$0" && "$0/bin/pip" install --disable-pip-version-check -qr tests/real/pages/python.txt"#;
+    let installed = std::process::Command::new("sh").args(["-c", script, environment]).current_dir(root()).status();
+    if !installed.is_ok_and(|status| status.success()) {
+        return skip("install python3-venv, and let pip reach its index");
+    }
+    if crate::mount::kernel::is_isolated("sh") {
+        let mut reader = PageRunner::new(Shape::ONE_CLUSTER.processes(), &[]);
+        assert_eq!(reader.shell.run(&format!(". '{environment}/bin/activate'")).1, 0);
+        reader.run_page(PYTHON);
+    }
+}
+
 #[test]
 #[ignore = "soak"]
 fn lost_cluster_examples_work() {
@@ -288,6 +310,7 @@ fn every_page_with_commands_is_run_or_says_why_not() {
             KEY_VALUE,
             S3,
             WEBHOOKS,
+            PYTHON,
             SALVAGE,
             LOST_CLUSTER,
             OVERLAY,

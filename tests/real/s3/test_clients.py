@@ -1,6 +1,7 @@
 """Unmodified clients, each with its own payload form. This file runs over plain HTTP and over TLS."""
 
 import os
+import sys
 
 import pyarrow as pa
 import pyarrow.dataset as ds
@@ -10,6 +11,7 @@ import pytest
 from harness import (
     CA,
     ENDPOINT,
+    INSTALLATION,
     MIB,
     REGION,
     admin_key,
@@ -127,6 +129,23 @@ def test_pyarrow_writes_and_reads_parquet(s3, bucket):
     assert sorted(found["id"].to_pylist()) == list(range(1, count, 3))
     files.delete_dir(f"{bucket}/set")
     assert keys(s3, bucket) == ["all.parquet"]
+
+
+WRITE_WITH_VARIABLES = """
+import os, ssl, sys, boto3, pyarrow, pyarrow.parquet
+endpoint, bucket = sys.argv[1:]
+assert os.environ["AWS_ENDPOINT_URL"] == endpoint
+assert ("SSL_CERT_FILE" in os.environ) == endpoint.startswith("https:")
+if "SSL_CERT_FILE" in os.environ:
+    assert len(ssl.create_default_context(cafile=os.environ["SSL_CERT_FILE"]).get_ca_certs()) > 1
+pyarrow.parquet.write_table(pyarrow.table({"id": [1]}), f"s3://{bucket}/one.parquet")
+boto3.client("s3").head_object(Bucket=bucket, Key="one.parquet")
+"""
+
+
+def test_variables_of_a_new_key_suffice_for_boto3_and_pyarrow(bucket):
+    script = 'set -e; lines=$("$0" key create --s3); eval "$lines"; exec "$@"'
+    run("sh", "-c", script, INSTALLATION["dbfs"], sys.executable, "-c", WRITE_WITH_VARIABLES, ENDPOINT, bucket)
 
 
 def test_pyarrow_writes_a_data_set_with_a_key_for_its_directory(s3, bucket):

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use client::Client;
 use client::access::{AccessKey, CreatedKey, KeyCredentials, NewKey, Rights};
-use client::names::GatewayState;
 use common::path::RemotePath;
 use common::units::Span;
 use proto::error::ErrorCode;
@@ -14,8 +13,10 @@ use proto::rights::KEYS_PER_USER_MAX;
 use serde_json::json;
 
 use crate::commands::preflight::{self, parse_name, print_planned};
+use crate::commands::s3_settings::{Endpoint, S3Settings};
 use crate::context::Context;
 use crate::options::{ACCESS_KEY_ID, SECRET_ACCESS_KEY};
+use crate::output::console::Console;
 use crate::output::failure::Failure;
 use crate::output::human;
 use crate::output::json::WithExtra;
@@ -30,6 +31,7 @@ const ENDPOINT_WAIT_MAX: Duration = Duration::from_secs(2);
 #[command(after_help = "\
 Examples:
   dbfs key create --path /admin/backups --rights write --expires 90d
+  eval \"$(dbfs key create --s3 --expires 12h)\"
   dbfs key create --name app --id app-key --secret-stdin < app.secret
   dbfs key revoke DBFS0123456789ABCDEF
 
@@ -75,6 +77,10 @@ pub struct CreateArgs {
     /// The key works only in this key-value store. Redis clients use the key id and secret as user name and password
     #[arg(long, value_name = "STORE", value_parser = parse_name, conflicts_with = "path")]
     kv: Option<String>,
+    /// Print all settings for S3 clients such as boto3, s3fs and pyarrow as shell commands, and write the CA file that
+    /// they need
+    #[arg(long, conflicts_with = "kv")]
+    s3: bool,
     /// Comma-separated rights: list, read, write, delete, manage
     #[arg(long, default_value = "list,read,write,delete")]
     rights: Rights,
@@ -136,11 +142,16 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     if let Some(store) = &args.kv {
         new.path = RemotePath::root().join(&client.stores().info(store).await?.name)?;
     }
+    let endpoint = if args.s3 { Some(Box::pin(Endpoint::require(&client)).await?) } else { None };
     let scope = format!("{} on {}, and {}", new.rights, new.path, expiry(new.lifetime));
     if args.dry_run {
         check_new(&client, &new).await?;
         return print_planned(console, new.path.as_str(), &format!("create an access key that allows {scope}"));
     }
+    let s3 = match endpoint {
+        Some(endpoint) => Some(Box::pin(S3Settings::prepare(context, remote.profile.as_deref(), endpoint)).await?),
+        None => None,
+    };
     let asked = new.lifetime;
     let CreatedKey { key, credentials, existed, .. } = client.keys().create(new).await?;
     // The supernodes shorten the lifetime for users of single sign-on. A minute allows for the time since the creation.
@@ -150,29 +161,43 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
         if is_shortened { format!("{} on {}, and {}", key.rights, key.path, expiry(key.expires_in)) } else { scope };
     if console.is_json() {
         let extra = json!({ "secret_access_key": credentials.secret(), "changed": !existed });
-        return console.document(&WithExtra { extra, object: &key });
+        let created = WithExtra { extra, object: &key };
+        let Some(s3) = s3 else { return console.document(&created) };
+        return console.document(&WithExtra { extra: s3.to_json(), object: created });
     }
-    if args.secret_stdin {
+    if args.secret_stdin && s3.is_none() {
         let state = if existed { "already exists" } else { "created" };
         let scope = format!("{} on {}, and {}", key.rights, key.path, expiry(key.expires_in));
         return console.line(&console.name_out(&format!("access key {} {state}; it allows {scope}", key.id)));
     }
-    console.line(&format!("{ACCESS_KEY_ID}={}", credentials.id()))?;
-    console.line(&format!("{SECRET_ACCESS_KEY}={}", credentials.secret()))?;
-    console.flush()?;
+    print_variables(console, &credentials, s3.as_ref())?;
     console.note(&format!("the key allows {}; its secret is not shown again", console.name(&scope)));
-    if args.kv.is_none()
-        && let Some(url) = s3_endpoint(context, &client).await
-    {
-        console.note(&format!("S3 clients use it as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY at {url}"));
+    if args.kv.is_none() && !args.s3 {
+        note_s3_endpoint(context, &client).await;
     }
     Ok(())
 }
 
-/// The S3 endpoint of the first live gateway that has one.
-async fn s3_endpoint(context: &Context, client: &Client) -> Option<String> {
-    let report = context.seams.clock.timeout(ENDPOINT_WAIT_MAX, Box::pin(client.monitoring().report())).await?.ok()?;
-    report.gateways.into_iter().filter(|one| one.state == GatewayState::Live).find_map(|one| one.s3_url)
+fn print_variables(console: &Console, credentials: &KeyCredentials, s3: Option<&S3Settings>) -> Result<(), Failure> {
+    let lines = match s3 {
+        Some(s3) => s3.to_lines(credentials),
+        None => vec![
+            format!("{ACCESS_KEY_ID}={}", credentials.id()),
+            format!("{SECRET_ACCESS_KEY}={}", credentials.secret()),
+        ],
+    };
+    lines.iter().try_for_each(|line| console.line(line))?;
+    console.flush()
+}
+
+async fn note_s3_endpoint(context: &Context, client: &Client) {
+    if let Some(Ok(Some(Endpoint { url, .. }))) =
+        context.seams.clock.timeout(ENDPOINT_WAIT_MAX, Endpoint::find(client)).await
+    {
+        context.console.note(&format!(
+            "S3 clients use it as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY at {url}; --s3 prints all their settings"
+        ));
+    }
 }
 
 /// The supernodes' rules for the parts of a key that its creator chooses. No message repeats its input.

@@ -40,6 +40,7 @@ mod public;
 pub(crate) mod quota;
 pub(crate) mod rebalance;
 pub(crate) mod replication;
+mod s3_settings;
 pub(crate) mod scrub;
 pub(crate) mod search;
 pub(crate) mod share;

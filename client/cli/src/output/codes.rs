@@ -328,7 +328,7 @@ codes! {
         "copy ca.pem from the installation and name it with --ca";
     NoCluster, Unavailable, "No cluster accepts the file: none has registered, or each lacks a leader, live \
         nodes or space.", "`dbfs status` shows the reason for each cluster";
-    NoGateway, Unavailable, "No gateway is running, so a share link or a browser login would have no address.",
+    NoGateway, Unavailable, "No gateway is running, so a share link, a browser login or an S3 client would have no address.",
         "start one with `dbfs gateway`, or name its address with --gateway URL";
     NoHome, Other, "The command needs a home directory, but HOME is not set.", "set HOME";
     NoKey, Unavailable, "The names group has no signing key yet. It creates one within seconds of its first start.", "run the command again";

@@ -18,6 +18,7 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 const GATEWAYS_MAX: usize = 1024;
 const NAME_BYTES_MAX: usize = 253;
 const URL_BYTES_MAX: usize = 2048;
+const REGION_BYTES_MAX: usize = 64;
 const UNREACHABLE_MAX: usize = 64;
 /// A host name with a port.
 const ADDRESS_BYTES_MAX: usize = NAME_BYTES_MAX + 6;
@@ -56,6 +57,7 @@ impl GatewayRegistry {
         }
         let addresses = heartbeat.unreachable.drain(..).filter(|address| address.len() <= ADDRESS_BYTES_MAX);
         heartbeat.unreachable = addresses.take(UNREACHABLE_MAX).collect();
+        heartbeat.s3_region.take_if(|region| region.len() > REGION_BYTES_MAX);
         heartbeats.insert(heartbeat.name.clone(), (now, heartbeat));
         Ok(())
     }
@@ -66,6 +68,7 @@ impl GatewayRegistry {
             name: heartbeat.name.clone(),
             url: heartbeat.url.trim_end_matches('/').to_owned(),
             s3_url: heartbeat.s3_url.as_ref().map(|url| url.trim_end_matches('/').to_owned()),
+            s3_region: heartbeat.s3_region.clone(),
             live: now.since(*at) < SILENT_AFTER,
             heartbeat_age_millis: u64::try_from(now.since(*at).as_millis()).unwrap_or(u64::MAX),
             load: heartbeat.load,

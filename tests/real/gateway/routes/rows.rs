@@ -171,6 +171,7 @@ const ACCOUNTS: &[Row] = &[
         all.team.add_user(name);
         change(format!("users/{name}/removal")).body(json!({"give_to": "admin"})).with_list_probe("users", name)
     }),
+    ("GET ca", ALL, |_, _| read("ca", "BEGIN CERTIFICATE")),
     ("GET keys", ACCOUNT, |_, _| read("keys?user=alice", "/team/docs")),
     ("POST keys", LOGIN, |_, _| change("keys").body(json!({})).with_probe(Caller, "GET keys", "access_key_id")),
     ("POST keys", ACCOUNT, |_, name| {
