@@ -27,6 +27,8 @@ const REORDERED_READS_MAX: u64 = 8;
 const GAP_PENALTY: u64 = 3;
 /// A partly read piece is dropped once its run is this far past it.
 const LAG_BYTES_MAX: u64 = 8 << 20;
+/// Neighboring runs overlap by up to this much, because the kernel reads around the first page of each.
+const OVERLAP_BYTES_MAX: u64 = 256 << 10;
 /// The smallest window, and the size of its pieces.
 const WINDOW_BYTES_MIN: u64 = 256 << 10;
 /// The window of a scan is this many times the bytes that it has read. That of another run is this part of them.
@@ -172,10 +174,9 @@ impl<F: Clone> Runs<F> {
     /// Extends `span` to the neighboring runs. Threads that divide a file among them each stop where another began.
     fn unread_around(&self, span: Extent, size: u64) -> Extent {
         let spans = || self.0.iter().filter(|run| run.window() > 0).map(|run| run.track.span);
-        Extent {
-            start: spans().map(|other| other.end).filter(|end| *end <= span.start).fold(0, u64::max),
-            end: spans().map(|other| other.start).filter(|start| *start >= span.end).fold(size, u64::min),
-        }
+        let ends_below = spans().map(|other| other.end).filter(|end| *end <= span.start + OVERLAP_BYTES_MAX);
+        let starts_above = spans().map(|other| other.start).filter(|start| start + OVERLAP_BYTES_MAX >= span.end);
+        Extent { start: ends_below.fold(0, u64::max), end: starts_above.fold(size, u64::min) }
     }
 }
 
@@ -374,6 +375,8 @@ mod tests {
         let shifted = mapped(64 * MIB + 20 * KIB, 64 * MIB);
         let reversed = shifted.iter().rev().copied().collect();
         let threads = (0..forward.len()).map(|index| forward[index % 16 * 256 + index / 16]).collect();
+        let neighbors = (0..2048).map(|index| mapped(index % 2 * 128 * MIB + index / 2 * 2 * BLOCK, 2 * BLOCK));
+        let neighbors = neighbors.flatten().chain(mapped(128 * MIB, BLOCK)).collect();
         let after_stride = [strided(0, 64, 4 * KIB, 256 * KIB), mapped(16 * MIB, 240 * MIB)].concat();
         let twice = [forward.as_slice(), &forward].concat();
         [
@@ -382,6 +385,7 @@ mod tests {
             Row { name: "from the middle", reads: shifted, fetched_mib_max: 97, misses_max: 10 },
             Row { name: "backward", reads: reversed, fetched_mib_max: 97, misses_max: 10 },
             Row { name: "16 threads", reads: threads, fetched_mib_max: 256, misses_max: 160 },
+            Row { name: "overlapping neighbors", reads: neighbors, fetched_mib_max: 257, misses_max: 16 },
             Row { name: "after a stride", reads: after_stride, fetched_mib_max: 244, misses_max: 96 },
             Row { name: "twice", reads: twice, fetched_mib_max: 512, misses_max: 14 },
             Row { name: "every block", reads: strided(0, 8192, KIB, 32 * KIB), fetched_mib_max: 257, misses_max: 8 },
