@@ -5,7 +5,7 @@ use std::process::Command;
 
 use dbfs_tests::{Shape, until};
 
-use super::{PageRunner, read, root, substitute};
+use super::{PageRunner, read, root, run, substitute};
 
 pub(super) const PAGE: &str = "docs/file-server.md";
 
@@ -59,12 +59,4 @@ fn copied_tree_gives_users_the_rights_of_a_local_disk_in_mounts_and_through_samb
 
     run(&mut reader, "check_samba_attributes");
     run(&mut reader, "check_locks");
-}
-
-/// Returns the output of a command that must succeed.
-#[track_caller]
-fn run(reader: &mut PageRunner, command: &str) -> String {
-    let (printed, code) = reader.shell.run(command);
-    assert_eq!(code, 0, "{command} printed:\n{printed}");
-    printed
 }

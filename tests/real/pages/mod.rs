@@ -8,6 +8,7 @@ mod container;
 mod file_server;
 mod machines;
 pub(crate) mod page;
+mod projects;
 mod shell;
 
 use std::collections::BTreeSet;
@@ -324,6 +325,7 @@ fn every_page_with_commands_is_run_or_says_why_not() {
             file_server::PAGE,
             machines::LINUX,
             machines::UNITS,
+            projects::PAGE,
         ])
         .chain(NOT_RUN.map(|(page, _)| page))
         .collect();
@@ -404,6 +406,14 @@ impl PageRunner {
             panic!("{page} shows a different result for: {}\n{}\nprinted:\n{printed}", command.text, command.shown);
         }
     }
+}
+
+/// Returns the output of a command that must succeed.
+#[track_caller]
+fn run(reader: &mut PageRunner, command: &str) -> String {
+    let (printed, code) = reader.shell.run(command);
+    assert_eq!(code, 0, "{command} printed:\n{printed}");
+    printed
 }
 
 /// The commands in `text`, which is all or part of `page`. Reports those that it leaves out as skipped.
