@@ -16,6 +16,9 @@ pub struct HeartbeatRequest {
     /// The S3 endpoint, in the format of `url`. Absent if the gateway does not serve S3.
     #[prost(string, optional, tag = "5")]
     pub s3_url: ::core::option::Option<::prost::alloc::string::String>,
+    /// The region that its buckets report, at most 64 bytes. Absent from a gateway of release 0.4.0.
+    #[prost(string, optional, tag = "470")]
+    pub s3_region: ::core::option::Option<::prost::alloc::string::String>,
     /// The control addresses of the servers that the gateway cannot connect to, at most 64.
     #[prost(string, repeated, tag = "60")]
     pub unreachable: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -75,6 +78,9 @@ pub struct GatewayStatus {
     /// Absent if the gateway does not serve S3.
     #[prost(string, optional, tag = "6")]
     pub s3_url: ::core::option::Option<::prost::alloc::string::String>,
+    /// As in HeartbeatRequest.
+    #[prost(string, optional, tag = "470")]
+    pub s3_region: ::core::option::Option<::prost::alloc::string::String>,
 }
 crate::control::unary_service! {
     "dbfs.gateway.v1.Gateways", gateways_client::GatewaysClient, gateways_server::{Gateways, GatewaysServer};

@@ -24,7 +24,7 @@ pub struct LoadKey {
     #[prost(uint64, tag = "7")]
     pub directory: u64,
 }
-/// In all messages of this file, these are rates over the last 5 seconds, in thousandths per second.
+/// Except in UnixUserLoad, these are rates over the last 5 seconds, in thousandths per second.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Amounts {
     #[prost(uint64, tag = "1")]
@@ -38,7 +38,7 @@ pub struct Amounts {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadMeterRequest {}
-/// Each list divides `total` in another way, and has only the heaviest keys, at most 512.
+/// Each list has only the heaviest keys, at most 512. The first three divide `total`, each in another way.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MeterReading {
     #[prost(message, optional, tag = "1")]
@@ -49,12 +49,24 @@ pub struct MeterReading {
     pub clients: ::prost::alloc::vec::Vec<KeyLoad>,
     #[prost(message, repeated, tag = "4")]
     pub buckets: ::prost::alloc::vec::Vec<KeyLoad>,
+    /// As mounts have reported it. It is no part of `total`.
+    #[prost(message, repeated, tag = "510")]
+    pub unix_users: ::prost::alloc::vec::Vec<MountUserLoad>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyLoad {
     #[prost(message, optional, tag = "1")]
     pub key: ::core::option::Option<LoadKey>,
     #[prost(message, optional, tag = "2")]
+    pub amounts: ::core::option::Option<Amounts>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MountUserLoad {
+    #[prost(message, optional, tag = "1")]
+    pub mount: ::core::option::Option<LoadKey>,
+    #[prost(message, optional, tag = "2")]
+    pub user: ::core::option::Option<UnixUser>,
+    #[prost(message, optional, tag = "3")]
     pub amounts: ::core::option::Option<Amounts>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -87,6 +99,9 @@ pub struct GetLoadReply {
     /// The caller sees only their own load.
     #[prost(bool, tag = "6")]
     pub is_own: bool,
+    /// The heaviest first, and at most `limit` for each of `rows`. They are no part of `total`.
+    #[prost(message, repeated, tag = "510")]
+    pub unix_users: ::prost::alloc::vec::Vec<UnixUserRow>,
 }
 /// A field that is unknown or does not apply is empty.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -109,6 +124,67 @@ pub struct LoadRow {
     /// `HOST:DIRECTORY`, while the mount is registered.
     #[prost(string, tag = "8")]
     pub mount_point: ::prost::alloc::string::String,
+}
+/// The calls of a Unix user at the mounts of one row, and the bytes of the reads and writes among them.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnixUserRow {
+    /// The position in `GetLoadReply.rows`.
+    #[prost(uint32, tag = "1")]
+    pub row: u32,
+    #[prost(message, optional, tag = "2")]
+    pub user: ::core::option::Option<UnixUser>,
+    #[prost(message, optional, tag = "3")]
+    pub amounts: ::core::option::Option<Amounts>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnixUser {
+    #[prost(uint32, tag = "1")]
+    pub uid: u32,
+    /// The name on the mount's machine; empty if it is unknown. At most 64 bytes, without control characters and slashes,
+    /// and not a number.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportUnixUsersRequest {
+    #[prost(uint64, tag = "1")]
+    pub mount_id: u64,
+    /// At most 200.
+    #[prost(message, repeated, tag = "2")]
+    pub loads: ::prost::alloc::vec::Vec<UnixUserLoad>,
+    /// If present, replaces the mount's earlier names.
+    #[prost(message, optional, tag = "3")]
+    pub names: ::core::option::Option<UnixNames>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportUnixUsersReply {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnixUserLoad {
+    #[prost(message, optional, tag = "1")]
+    pub user: ::core::option::Option<UnixUser>,
+    /// The counts since the mount's previous report.
+    #[prost(message, optional, tag = "2")]
+    pub amounts: ::core::option::Option<Amounts>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UnixNames {
+    /// Changes with the names. See `RegisterReply.unix_names_revision`.
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    /// At most 500, each with a name.
+    #[prost(message, repeated, tag = "2")]
+    pub users: ::prost::alloc::vec::Vec<UnixUser>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetUnixNamesRequest {
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetUnixNamesReply {
+    /// At most 5000, by id. Omits an id that has different names on two machines, and a name that has different ids.
+    #[prost(message, repeated, tag = "1")]
+    pub users: ::prost::alloc::vec::Vec<UnixUser>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -178,6 +254,8 @@ impl Measure {
 crate::control::unary_service! {
     "dbfs.load.v1.Load", load_client::LoadClient, load_server::{Load, LoadServer};
     get_load "/dbfs.load.v1.Load/GetLoad" (crate::load::v1::GetLoadRequest) -> crate::load::v1::GetLoadReply, is_idempotent: true;
+    report_unix_users "/dbfs.load.v1.Load/ReportUnixUsers" (crate::load::v1::ReportUnixUsersRequest) -> crate::load::v1::ReportUnixUsersReply, is_idempotent: false;
+    get_unix_names "/dbfs.load.v1.Load/GetUnixNames" (crate::load::v1::GetUnixNamesRequest) -> crate::load::v1::GetUnixNamesReply, is_idempotent: true;
 }
 crate::control::unary_service! {
     "dbfs.load.v1.Meters", meters_client::MetersClient, meters_server::{Meters, MetersServer};

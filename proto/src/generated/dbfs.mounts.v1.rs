@@ -88,6 +88,9 @@ pub struct LookupRequest {
     /// With `in_place`. If not empty, replaces `place`.
     #[prost(string, tag = "7")]
     pub path: ::prost::alloc::string::String,
+    /// With `with_content`. The caller has content with this BLAKE3 digest, so the reply may omit it.
+    #[prost(bytes = "bytes", tag = "470")]
+    pub known_digest: ::prost::bytes::Bytes,
     /// The delegations of this mount are not recalled.
     #[prost(uint64, tag = "8")]
     pub mount_id: u64,
@@ -103,6 +106,9 @@ pub struct LookupReply {
     /// As from Names.Resolve with `takes_content`, `takes_gone` and `part_offset` 0.
     #[prost(message, optional, tag = "2")]
     pub content: ::core::option::Option<super::super::names::v1::ResolveReply>,
+    /// The file is inline and has `known_digest`, and `content` lacks its bytes.
+    #[prost(bool, tag = "470")]
+    pub omits_known_content: bool,
     /// The strongest unexpired lock of another mount on the file. A lease above the file counts as an exclusive lock,
     /// or with `in_place` as a shared one.
     #[prost(enumeration = "LockMode", tag = "3")]
@@ -537,6 +543,9 @@ pub struct RegisterReply {
     /// Since feature level 22.
     #[prost(uint64, tag = "4")]
     pub loss_changes: u64,
+    /// The revision of the names from Load.ReportUnixUsers that the leader has for this mount; 0 if it has none.
+    #[prost(uint64, tag = "510")]
+    pub unix_names_revision: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MountDescription {

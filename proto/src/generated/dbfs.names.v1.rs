@@ -918,7 +918,7 @@ pub struct SearchRequest {
     /// who has the manage right anywhere, and matches nothing for others. A share link may not ask for an owner.
     #[prost(string, optional, tag = "423")]
     pub owner: ::core::option::Option<::prost::alloc::string::String>,
-    /// Files whose metadata `posix.uid` is this id, and is not implied.
+    /// Files whose metadata `posix.uid` is this id, implied or not.
     #[prost(uint32, optional, tag = "424")]
     pub unix_uid: ::core::option::Option<u32>,
 }
@@ -976,6 +976,9 @@ pub struct OwnerSum {
     pub files: u64,
     #[prost(uint64, tag = "4")]
     pub bytes: u64,
+    /// `unix_uid` is implied in all of these files.
+    #[prost(bool, tag = "510")]
+    pub is_implied: bool,
 }
 /// The files whose modification time is more than `min_days` and at most `max_days` before the supernode's wall clock.
 /// The first band also has those of the future.

@@ -469,6 +469,9 @@ pub struct GetBucketSettingsRequest {
     /// Also sets `encrypted`. Only the leader answers.
     #[prost(bool, tag = "3")]
     pub with_encryption: bool,
+    /// If not empty, also sets `leads_to_writable` for this path.
+    #[prost(string, tag = "470")]
+    pub directory: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetBucketSettingsReply {
@@ -487,6 +490,9 @@ pub struct GetBucketSettingsReply {
     /// Whether the bucket has the ACL `public-read`, even if it is ignored.
     #[prost(bool, tag = "6")]
     pub public_acl: bool,
+    /// The caller may not write at `directory`, but somewhere below it.
+    #[prost(bool, tag = "470")]
+    pub leads_to_writable: bool,
 }
 /// A version of a key, or a delete marker.
 #[derive(Clone, PartialEq, ::prost::Message)]
