@@ -168,6 +168,8 @@ def test_pyarrow_writes_a_data_set_with_a_key_for_its_directory(s3, bucket):
         (writer, {"Key": "lab/", "Metadata": {"colour": "red"}}),
     ]:
         assert error_of(client.put_object, Bucket=bucket, **options) == "AccessDenied", options
+    below_missing = connect(create_key("--path", f"/{bucket}/missing/project"))
+    assert error_of(below_missing.put_object, Bucket=bucket, Key="missing/") == "AccessDenied"
     assert all(name.startswith("lab/project/") for name in keys(s3, bucket))
 
 
