@@ -60,9 +60,9 @@ pub(crate) fn search(
     };
     if let Some(scope) = scope(connection, start, asked.directories)?
         && let Some(ranges) = index(&scope.buckets, filter.pattern)?
-        && search.prefers_ranges(ranges.len())?
         && let Some(mut walk) =
             RangeWalk::new(connection, &scope, (ranges, filter.pattern), &position, asked.budget.clone())?
+        && search.prefers_ranges(walk.visible_ranges())?
     {
         search.walk_ranges(&mut walk)?;
         return Ok(search.page.with_next_position(walk.position()));
@@ -115,12 +115,13 @@ impl Search<'_> {
     }
 
     /// Whether reading `count` ranges is likely to be faster than a walk. Criteria may reject every name in the ranges,
-    /// and each name costs several queries there.
-    fn prefers_ranges(&self, count: usize) -> rusqlite::Result<bool> {
+    /// and each name costs several queries there. The progress of a page shows the choice, so `count` must not include
+    /// hidden ranges (P9).
+    fn prefers_ranges(&self, count: u64) -> rusqlite::Result<bool> {
         if self.filter.criteria.is_empty() {
             return Ok(true);
         }
-        Ok(count_files(self.connection, self.start)?.is_none_or(|files| count as u64 * WALKED_FILES_PER_RANGE <= files))
+        Ok(count_files(self.connection, self.start)?.is_none_or(|files| count * WALKED_FILES_PER_RANGE <= files))
     }
 
     fn walk_ranges(&mut self, walk: &mut RangeWalk<'_>) -> rusqlite::Result<()> {

@@ -172,6 +172,26 @@ fn pages_count_each_file_of_a_large_directory_once_and_no_marker() {
 }
 
 #[test]
+fn progress_of_a_search_does_not_depend_on_hidden_names() {
+    let pattern = Query::parse("secret", Matching::default()).unwrap();
+    let filter = Filter { pattern: &pattern, criteria: owned_by("bob") };
+    let path = "/ada/team".parse().unwrap();
+    let progress_beside = |hidden_name: &str| {
+        let mut group = project();
+        for number in 0..10 {
+            group.put("ada", &format!("/ada/private/{number}/{hidden_name}"));
+        }
+        let place = tempfile::tempdir().unwrap();
+        let index = SearchIndex::new(place.path(), Cipher::NONE);
+        while index.update(&group.tables).unwrap() != Progress::Current {}
+        let ranges = |buckets: &[BucketId], query: &Query| index.ranges(&group.tables, buckets, query);
+        let asked = Listing::first_page(&path, 10, 100);
+        search(&group.tables, group.as_caller("bob"), &asked, &filter, ranges).unwrap().progress
+    };
+    assert_eq!(progress_beside("secret"), progress_beside("other"));
+}
+
+#[test]
 fn tree_without_files_is_not_read() {
     let mut group = TestGroup::new();
     for number in 0..50 {

@@ -52,6 +52,7 @@ pub(crate) struct RangeWalk<'a> {
     /// Names that cannot match this query are skipped.
     query: &'a Query,
     cursors: BinaryHeap<Reverse<Cursor>>,
+    visible_ranges: u64,
     budget: Budget,
     position: String,
     /// Whether the position has advanced. A walk pauses only after advancing, so that every page makes progress.
@@ -85,6 +86,7 @@ impl<'a> RangeWalk<'a> {
         let mut paths = DirectoryPaths { connection, scope, known, bytes: 0 };
         let mut cursors = BinaryHeap::new();
         let mut partly_visible = HashSet::new();
+        let mut visible_ranges = 0;
         if scope.directories {
             // The index does not hold the names of buckets.
             ranges.push(NameRange { directory: DirectoryId::new(ROOT), first: String::new(), last: char::MAX.into() });
@@ -93,6 +95,7 @@ impl<'a> RangeWalk<'a> {
             if !partly_visible.contains(&directory)
                 && let Some(base) = paths.path_of(directory)?
             {
+                visible_ranges += u64::from(scope.start.visible.covers(&base));
                 for reads_directories in [false, true].into_iter().filter(|it| scope.directories || !it) {
                     // In a partly visible directory, read only the visible names instead of the directory's ranges.
                     let (names, end) = match reads_directories {
@@ -118,7 +121,20 @@ impl<'a> RangeWalk<'a> {
                 return Ok(None);
             }
         }
-        Ok(Some(Self { connection, query, cursors, budget, position: position.to_owned(), moved: false }))
+        Ok(Some(Self {
+            connection,
+            query,
+            cursors,
+            visible_ranges,
+            budget,
+            position: position.to_owned(),
+            moved: false,
+        }))
+    }
+
+    /// The number of ranges in the scope's fully visible directories. No hidden name affects it (P9).
+    pub(crate) const fn visible_ranges(&self) -> u64 {
+        self.visible_ranges
     }
 
     /// The last path that this walk has processed; `None` if nothing is left.
