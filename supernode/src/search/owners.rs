@@ -6,6 +6,7 @@ use std::collections::btree_map::Entry;
 use common::error::Kind;
 use common::ids::UserId;
 use common::path::RemotePath;
+use proto::account::REMOVED_NAME;
 use proto::error::ErrorCode;
 use proto::rights::Rights;
 use rusqlite::Connection;
@@ -16,9 +17,6 @@ use crate::core::user_name::check_name;
 use crate::model::access::{heirs, rules, user};
 use crate::model::error::ApplyError;
 use crate::model::mounts::registration::is_share_link;
-
-/// The owner of the files of all removed users who have no heir. It is not a valid user name.
-const REMOVED: &str = "(removed)";
 
 /// Finds and remembers the owners of one page.
 pub(super) struct OwnerNames<'c> {
@@ -36,8 +34,8 @@ impl<'c> OwnerNames<'c> {
         let name = match self.by_writer.entry(writer) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(unknown) => {
-                let owner = user::by_id(self.tables, heirs::owner(self.tables, writer)?)?;
-                unknown.insert(owner.map_or_else(|| REMOVED.to_owned(), |owner| owner.name))
+                let owner = heirs::owner_name(self.tables, writer)?;
+                unknown.insert(owner.unwrap_or_else(|| REMOVED_NAME.to_owned()))
             }
         };
         Ok(name.as_str())
@@ -52,7 +50,7 @@ pub(super) fn check_search(tables: &Connection, caller: Caller, name: &str) -> R
     if is_share_link(tables, caller)? {
         return Err(Refusal::new(Kind::Denied, ErrorCode::Denied, "a share link cannot search by owner").into());
     }
-    if name == REMOVED {
+    if name == REMOVED_NAME {
         return Ok(());
     }
     check_name(name)?;
