@@ -3,6 +3,7 @@
 mod filter;
 mod owner;
 
+use common::error::Kind;
 use common::path::RemotePath;
 
 use crate::commands::list;
@@ -12,6 +13,7 @@ use crate::output::failure::Failure;
 use crate::output::human;
 use crate::output::progress::ScanDisplay;
 use crate::transfer::remote::Remote;
+use client::Client;
 use client::names::{Entry, SearchOptions, SearchQuery};
 use filter::{Filter, MetadataFilter, NameFilter};
 use owner::OwnerFilter;
@@ -35,8 +37,8 @@ Examples:
   dbfs search '*.tmp' -0 | xargs -0 dbfs delete --no-glob"
 )]
 pub struct Args {
-    /// A word or a quoted pattern. An optional PATH before it limits the search to that directory. With --owner,
-    /// --modified-before or --modified-after, a PATH needs no pattern
+    /// A word or a quoted pattern. An optional PATH before it limits the search to that directory. With a filter by
+    /// size, time, owner or metadata, a PATH needs no pattern
     #[arg(required = true, num_args = 1..=2, value_name = "PATTERN")]
     arguments: Vec<String>,
     /// Ignore letter case and, except with --regex, Unicode form
@@ -86,15 +88,22 @@ pub struct Args {
 
 /// Runs the command. An empty result is not a failure.
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
-    let (place, pattern) = split_arguments(&args)?;
+    let (place, mut pattern) = split_arguments(&args)?;
     let mut options = parse_options(context, &args)?;
-    let (query, filter) = parse_criteria(context, &args, pattern)?;
+    let (mut query, filter) = parse_criteria(context, &args, pattern)?;
     if query.newer.zip(options.older).is_some_and(|(newer, older)| newer >= older) {
         return Err(Failure::usage("--newer and --older select an empty range of times")
             .hint("give --newer the earlier time, for example --newer 30d --older 7d"));
     }
     let connection = context.connection(place.as_ref().and_then(|place| place.profile.as_deref())).await?;
-    let path = place.map_or_else(RemotePath::root, |place| place.path);
+    let mut path = place.map_or_else(RemotePath::root, |place| place.path);
+    if pattern.is_some()
+        && let Some(directory) = find_named_directory(&connection.client, &args).await?
+    {
+        path = directory;
+        pattern = None;
+        "*".clone_into(&mut query.pattern);
+    }
     if let Some(owner) = &args.owner {
         options.owner.clone_from(&owner.user);
         options.unix_uid = owner.unix_uid(&connection.client, &path).await?;
@@ -126,18 +135,35 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the directory to search, and the pattern, as far as they are given.
+/// Returns the directory to search, and the pattern, as far as they are given. [`find_named_directory`] decides about a
+/// lone argument that can be either.
 fn split_arguments(args: &Args) -> Result<(Option<Remote>, Option<&str>), Failure> {
-    let needs_no_pattern = args.owner.is_some() || args.modified_after.is_some() || args.modified_before.is_some();
+    let prefers_path = args.owner.is_some() || args.modified_after.is_some() || args.modified_before.is_some();
     match args.arguments.as_slice() {
-        [only] => match only.parse::<Remote>() {
-            Ok(place) if needs_no_pattern && !args.regex && !common::glob::has_wildcard(only) => {
-                Ok((Some(place), None))
-            }
+        [only] => match parse_lone_path(args) {
+            Some(place) if prefers_path || place.profile.is_some() => Ok((Some(place), None)),
             _ => Ok((None, Some(only.as_str()))),
         },
         [place, pattern] => Ok((Some(place.parse()?), Some(pattern.as_str()))),
         _ => Err(Failure::usage("expected a pattern, or a path and a pattern")),
+    }
+}
+
+/// The only argument, if it has the form of a path and a filter can take the place of the pattern.
+fn parse_lone_path(args: &Args) -> Option<Remote> {
+    let [only] = args.arguments.as_slice() else { return None };
+    let filters = [&args.size, &args.newer, &args.older, &args.modified_after, &args.modified_before];
+    let has_filter = filters.into_iter().any(Option::is_some) || args.owner.is_some() || !args.meta.is_empty();
+    only.parse().ok().filter(|_| has_filter && !args.regex && !common::glob::has_wildcard(only))
+}
+
+/// The directory that the only argument names. If there is none, the argument is a part of a path, such as `/raw/`.
+async fn find_named_directory(client: &Client, args: &Args) -> Result<Option<RemotePath>, Failure> {
+    let Some(place) = parse_lone_path(args) else { return Ok(None) };
+    match client.stat(&place.path).await {
+        Ok(entry) => Ok((!entry.is_file()).then_some(place.path)),
+        Err(error) if matches!(error.kind(), Kind::NotFound | Kind::Denied | Kind::Conflict) => Ok(None),
+        Err(error) => Err(error.into()),
     }
 }
 
