@@ -10,6 +10,9 @@ use common::units::{ByteCount, Span};
 use time::{Date, Month, Time, UtcDateTime};
 use unicode_width::UnicodeWidthStr;
 
+/// As in the bands of `dbfs du --by age`.
+const YEAR_MILLIS: u64 = 365 * 24 * 60 * 60 * 1000;
+
 use crate::output::failure::Failure;
 
 /// Formats a time in UTC, for example `2026-11-21 02:11:28`.
@@ -73,18 +76,20 @@ pub fn size_range(text: &str) -> Result<(Option<ByteCount>, Option<ByteCount>), 
     }
 }
 
-/// Parses a past time: an age (`7d`, `36h`, `10m`) before `now`, or a date (`2026-11-21`, UTC).
+/// Parses a past time: an age (`1y`, `7d`, `36h`, `10m`) before `now`, or a date (`2026-11-21`, UTC).
 pub fn time(text: &str, now: WallTime) -> Result<WallTime, Failure> {
     Ok(WallTime::from_millis(time_millis(text, now)?.max(0).cast_unsigned()))
 }
 
 /// Like [`time()`], in milliseconds since 1970, which are negative before.
 pub(crate) fn time_millis(text: &str, now: WallTime) -> Result<i64, Failure> {
-    if let Ok(age) = text.parse::<Span>() {
-        return Ok(now.as_millis().cast_signed().saturating_sub_unsigned(age.as_millis()));
+    let in_years = || text.trim().strip_suffix('y')?.parse::<u64>().ok()?.checked_mul(YEAR_MILLIS);
+    if let Some(age_millis) = text.parse::<Span>().ok().map(Span::as_millis).or_else(in_years) {
+        return Ok(now.as_millis().cast_signed().saturating_sub_unsigned(age_millis));
     }
     parse_date(text).ok_or_else(|| {
-        Failure::usage(format!("'{text}' is neither an age nor a date")).hint("use for example 36h, 7d or 2026-11-21")
+        Failure::usage(format!("'{text}' is neither an age nor a date"))
+            .hint("use for example 36h, 7d, 1y or 2026-11-21")
     })
 }
 
@@ -239,7 +244,10 @@ mod tests {
         assert_eq!(time("7d", now).unwrap(), WallTime::from_millis(3 * 86_400_000));
         assert_eq!(time("1970-01-03", now).unwrap(), WallTime::from_millis(2 * 86_400_000));
         assert_eq!(time_millis("11d", now).unwrap(), -86_400_000);
-        assert!(time("yesterday", now).is_err());
+        assert_eq!(time_millis("2y", now).unwrap(), time_millis("730d", now).unwrap());
+        for text in ["yesterday", "y", "-1y", "1.5y", "18446744073709551615y"] {
+            assert!(time(text, now).is_err(), "{text}");
+        }
     }
 
     #[test]

@@ -59,7 +59,7 @@ pub struct Args {
     /// Find only files stored within this time (7d, 36h) or since this date (2026-11-21)
     #[arg(long, value_name = "WHEN")]
     newer: Option<String>,
-    /// Find only files stored longer ago than this (7d, 36h) or before this date (2026-11-21)
+    /// Find only files stored longer ago than this (1y, 7d, 36h) or before this date (2026-11-21)
     #[arg(long, value_name = "WHEN")]
     older: Option<String>,
     /// Like --newer, for the file's own modification time, which `list -l` shows
