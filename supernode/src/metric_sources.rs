@@ -34,6 +34,7 @@ pub(crate) fn register(registry: &Registry, context: &Arc<Context>) -> Result<()
         ("parked_requests", &context.parked),
         ("delegation_polls", &context.polls),
         ("change_watchers", &context.watches),
+        ("load_queries", &context.load_queries),
         ("scans", &context.scans),
         ("directory_reads", &context.directory_reads),
     ];

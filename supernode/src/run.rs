@@ -66,6 +66,8 @@ const PARKED_MAX: u32 = 1024;
 const POLLS_MAX: u32 = 16_384;
 /// Concurrent polls of change feeds.
 const WATCHES_MAX: u32 = 2048;
+/// Concurrent calls that wait for a survey of the load.
+const LOAD_QUERIES_MAX: u32 = 256;
 /// Concurrent requests that read many rows. The state machine allows one more scan, for a background loop.
 const SCANS_MAX: u32 = 2;
 /// How long a request waits for its turn to read many rows.
@@ -235,6 +237,7 @@ fn context(config: Config, seams: &Seams, group: Group<NamesMachine>, metrics: M
         parked: Admission::halved(PARKED_MAX, 0, wait_max, clock.clone()),
         polls: Admission::halved(POLLS_MAX, 0, wait_max, clock.clone()),
         watches: Admission::halved(WATCHES_MAX, 0, wait_max, clock.clone()),
+        load_queries: Admission::halved(LOAD_QUERIES_MAX, 0, wait_max, clock.clone()),
         patches: Admission::new(PATCH_KIB_IN_FLIGHT_MAX, limits.requests_in_flight_max, PATCH_WAIT_MAX, clock.clone()),
         scans: Admission::halved(SCANS_MAX, limits.requests_in_flight_max, SCAN_WAIT_MAX, clock.clone()),
         directory_reads: Admission::shared(readers / 2, limits.requests_in_flight_max, SCAN_WAIT_MAX, clock.clone()),

@@ -472,7 +472,7 @@ calls! { Gateways in gateway {
 } }
 
 calls! { Load in load {
-    get_load(GetLoadRequest) = load::api::handle in clients,
+    get_load(GetLoadRequest) = load::api::handle in load_queries,
         audit "status", public_read Users, secrets [], is_poll true;
     report_unix_users(ReportUnixUsersRequest) = load::unix_users::report in lookups,
         audit "status", public_read No, secrets [], is_poll true;

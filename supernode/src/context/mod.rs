@@ -153,6 +153,8 @@ pub(crate) struct Context {
     pub(crate) polls: Admission,
     /// Limits concurrent polls of change feeds.
     pub(crate) watches: Admission,
+    /// Limits concurrent calls that wait for a survey of the load, so that they delay no other call.
+    pub(crate) load_queries: Admission,
     /// Limits concurrent requests that read many rows (`scans.rs`).
     pub(crate) scans: Admission,
     /// Like `scans`, for the directories of mounts.

@@ -14,6 +14,7 @@ mod delegations;
 mod encryption;
 mod groups;
 mod hostile;
+mod load;
 mod locations;
 mod machines;
 mod public;
