@@ -8,6 +8,7 @@ use proto::bulk::grant::{Grant, Operation};
 use proto::bulk::receipt::{Copy, Receipt};
 use proto::cluster_log::v1 as log;
 use proto::files::v1 as wire;
+use proto::load::v1::KeyLoad;
 use wire::seal_reply::Outcome;
 
 use super::support::{CHUNK, DISK, Member, assert_refused, attempt, code, content};
@@ -386,4 +387,21 @@ async fn each_item_of_a_batch_needs_its_own_ticket() {
     let codes: Vec<_> = reply.outcomes.into_iter().map(|outcome| outcome.refusal.unwrap_or_default().code).collect();
     assert_eq!(codes, ["", "E_TICKET_PURPOSE", "E_TICKET_FORGED", "E_INVALID", "", "E_INVALID"]);
     assert_eq!(member.names.received(|received| received.published.keys().copied().collect::<Vec<_>>()), [1, 5]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_item_of_a_batch_counts_for_its_own_ticket() {
+    let member = Member::start().await;
+    let mut items = vec![member.names.manifest_request(member.cluster_id(), 1)];
+    member.names.act_as_grantee();
+    items.extend([2, 3].map(|version| member.names.manifest_request(member.cluster_id(), version)));
+    let request = wire::BatchGetManifestRequest { items };
+    let requests = |load: &KeyLoad| load.amounts.unwrap().requests;
+    eventually("the load of both users", async || {
+        member.files_as_user().batch_get_manifest(request.clone()).await.unwrap();
+        let mut users = member.cluster.dispatcher.load.read().users;
+        users.sort_by_key(|load| load.key.unwrap().user_id);
+        matches!(users.as_slice(), [first, second] if requests(second) == 2 * requests(first))
+    })
+    .await;
 }

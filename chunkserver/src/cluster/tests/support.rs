@@ -25,6 +25,7 @@ use proto::nodes::v1::nodes_client::NodesClient;
 use proto::nodes::v1::nodes_server::NodesServer;
 use server::control::{Limits, Routes, serve};
 use tokio::runtime::Handle;
+use tonic::transport::Channel;
 
 use server::metrics::MetricTable;
 
@@ -169,6 +170,15 @@ impl Member {
 
     /// Returns a client of the node services that has another certificate, or none.
     pub(super) fn nodes_as(&self, role: Option<&Role>) -> NodesClient {
+        NodesClient::new(self.channel_as(role))
+    }
+
+    /// Returns a client of the file services that has no certificate.
+    pub(super) fn files_as_user(&self) -> FilesClient {
+        FilesClient::new(self.channel_as(None))
+    }
+
+    fn channel_as(&self, role: Option<&Role>) -> Channel {
         let tls = match role {
             None => tls::client_config(self.authority.certificate_pem(), ALPN_CONTROL),
             Some(role) => {
@@ -179,8 +189,7 @@ impl Member {
         };
         let here = Role::Chunkserver("alpha".to_owned());
         let network = Network::tcp(None);
-        let channel = proto::control::connect(&network, &self.address, &here, Arc::new(tls.unwrap()));
-        NodesClient::new(channel.unwrap())
+        proto::control::connect(&network, &self.address, &here, Arc::new(tls.unwrap())).unwrap()
     }
 
     pub(super) fn nodes(&self) -> NodesClient {

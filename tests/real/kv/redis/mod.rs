@@ -2,6 +2,7 @@
 
 mod clients;
 mod differential;
+mod load;
 mod merging;
 mod protocol;
 mod raw;
