@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use common::error::Kind;
 use common::ids::UserId;
 use common::path::RemotePath;
+use proto::account::REMOVED_NAME;
 use proto::error::ErrorCode;
 use proto::load::v1::{GetLoadReply, GetLoadRequest, Grouping, KeyLoad, LoadRow, Measure, MountUserLoad, UnixUserRow};
 use proto::load::{Amounts, LoadKey, ROWS_MAX, UnixUser, bucket_tag};
@@ -257,7 +258,7 @@ impl Viewer<'_> {
         if id == ANONYMOUS {
             return Ok(Some(ANONYMOUS_NAME.to_owned()));
         }
-        Ok(Some(user::by_id(self.tables, id)?.map_or_else(|| "(removed)".to_owned(), |user| user.name)))
+        Ok(Some(user::by_id(self.tables, id)?.map_or_else(|| REMOVED_NAME.to_owned(), |user| user.name)))
     }
 
     /// The mount that `key` claims to come from, if it is registered for the key's user.
