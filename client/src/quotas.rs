@@ -1,10 +1,11 @@
-//! The quotas of directories and buckets.
+//! The quotas of directories and buckets, and the room that they leave.
 //!
 //! A directory's quota limits the bytes and the number of the current files below it. A bucket's limit on bytes also
 //! counts its history, trash and snapshots. Users have their own quotas, which [`crate::handles::Users`] sets.
 
 use common::error::Kind;
 use common::path::RemotePath;
+use proto::buckets::v1::room_limit::Holder;
 use proto::buckets::v1::{self as wire, Limit};
 use proto::error::ErrorCode;
 use serde::Serialize;
@@ -54,6 +55,82 @@ impl From<wire::PathQuota> for PathQuota {
             room_files: quota.room_files,
             usage_hidden: quota.usage_hidden,
         }
+    }
+}
+
+/// The room for new files at a path.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct Room {
+    /// Whether the caller may write at the path. If not, or if the bucket does not exist, there are no figures.
+    pub writable: bool,
+    /// The tightest limit on bytes, which may be that of the disks. Null without a quota, until a cluster has reported
+    /// its disks.
+    #[schema(required)]
+    pub bytes: Option<RoomLimit>,
+    /// The tightest quota on the number of files. Null if there is none.
+    #[schema(required)]
+    pub files: Option<RoomLimit>,
+    /// The tightest quota on bytes, even if the disks have less room. Null if there is none.
+    #[schema(required)]
+    pub quota: Option<RoomLimit>,
+}
+
+/// The room that one limit leaves, in bytes or in files.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct RoomLimit {
+    /// The amount that the caller can add. It includes the trash that a write may purge to fit a quota.
+    pub room: u64,
+    /// Whose limit it is.
+    pub holder: RoomHolder,
+    /// The directory's path, the bucket's name, or the owner: a user or `group:NAME`. Null for the disks.
+    #[schema(required)]
+    pub name: Option<String>,
+    /// The quota, or the capacity of the disks. Null unless the caller may list all that the quota counts.
+    #[schema(required)]
+    pub limit: Option<u64>,
+    /// The usage that the limit counts. Null if `limit` is, and for the disks unless the caller is an administrator.
+    #[schema(required)]
+    pub used: Option<u64>,
+}
+
+/// The holder of a limit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum RoomHolder {
+    /// A directory at or above the path.
+    Directory,
+    /// The bucket.
+    Bucket,
+    /// The bucket's owner, with all of their buckets. At `/`, the caller.
+    Owner,
+    /// The disks of the clusters that may hold the files.
+    Disks,
+    /// A holder that this version does not know.
+    Unknown,
+}
+
+impl From<wire::Room> for Room {
+    fn from(room: wire::Room) -> Self {
+        let quota = room.bytes.map(RoomLimit::from);
+        let bytes = quota.clone().into_iter().chain(room.disks.map(RoomLimit::from)).min_by_key(|limit| limit.room);
+        Self { writable: room.writable, bytes, files: room.files.map(RoomLimit::from), quota }
+    }
+}
+
+impl From<wire::RoomLimit> for RoomLimit {
+    fn from(limit: wire::RoomLimit) -> Self {
+        let holder = match limit.holder() {
+            Holder::Directory => RoomHolder::Directory,
+            Holder::Bucket => RoomHolder::Bucket,
+            Holder::Owner => RoomHolder::Owner,
+            Holder::Disks => RoomHolder::Disks,
+            Holder::Unspecified => RoomHolder::Unknown,
+        };
+        let name = Some(limit.name).filter(|name| !name.is_empty());
+        Self { room: limit.room, holder, name, limit: limit.limit, used: limit.used }
     }
 }
 
@@ -141,6 +218,15 @@ impl Quotas<'_> {
                 Ok((reply.quotas.into_iter().map(PathQuota::from).collect(), reply.next_page_token))
             }
         })
+    }
+
+    /// Returns the room for new files at `path`, which need not exist. `/` means the caller's own quota, or the path of
+    /// an access key that has one.
+    ///
+    /// # Errors
+    /// `E_FEATURE_LEVEL` from a supernode of 0.4.0.
+    pub async fn room(self, path: &RemotePath) -> Result<Room, Error> {
+        Ok(self.0.read("get room", wire::GetRoomRequest { path: path.to_string() }).await?.into())
     }
 
     async fn send(self, path: &RemotePath, change: QuotaChange, dry_run: bool) -> Result<PathQuota, Error> {

@@ -62,6 +62,7 @@ pub(crate) fn routes() -> OpenApiRouter<Gateway> {
         .routes(routes!(buckets::list_buckets, buckets::create_bucket))
         .routes(routes!(buckets::change_bucket, buckets::delete_bucket))
         .routes(routes!(quotas::list_quotas, quotas::change_quota))
+        .routes(routes!(quotas::get_room))
         .routes(routes!(users::list_users, users::create_user))
         .routes(routes!(users::get_user_defaults, users::change_user_defaults))
         .routes(routes!(users::change_user, users::delete_user))

@@ -1,7 +1,7 @@
-//! The quotas of directories and buckets.
+//! The quotas of directories and buckets, and the room that they leave.
 
 use client::buckets::Limit;
-use client::quotas::{PathQuota, QuotaChange};
+use client::quotas::{PathQuota, QuotaChange, Room};
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
@@ -54,4 +54,19 @@ pub(super) async fn change_quota(caller: Caller, Json(new): Json<NewLimits>) -> 
     let to_limit = |max| Limit { max };
     let change = QuotaChange { bytes: new.limit_bytes.map(to_limit), files: new.limit_files.map(to_limit) };
     Ok(Json(caller.quotas().set(&parse_path(&new.path)?, change).await?))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RoomQuery {
+    /// Need not exist. The default `/` means the caller's own quota, or the path of an access key that has one.
+    #[param(example = "/team/docs")]
+    path: Option<String>,
+}
+
+/// Returns the room for new files at a path: the tightest of the quotas and the disks, and whose limit it is.
+#[utoipa::path(get, path = "/api/v1/room", tag = "buckets", params(RoomQuery),
+    responses((status = OK, description = "The room", body = Room)))]
+pub(super) async fn get_room(caller: Caller, Query(query): Query<RoomQuery>) -> Result<Json<Room>, Problem> {
+    Ok(Json(caller.quotas().room(&parse_path_or_root(query.path.as_deref())?).await?))
 }

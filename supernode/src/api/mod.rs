@@ -424,6 +424,8 @@ calls! { Buckets in buckets {
         needs DIRECTORY_QUOTAS for "quotas of paths";
     list_path_quotas(ListPathQuotasRequest) = quotas::api::list in clients on path,
         audit "quota.list", public_read No, secrets [];
+    get_room(GetRoomRequest) = quotas::api::room in lookups on path,
+        audit "quota.room", public_read No, secrets [];
     list_snapshots(ListSnapshotsRequest) = snapshots::api::list in clients on bucket,
         audit "snapshot.list", public_read No, secrets [];
     change_snapshot(ChangeSnapshotRequest) = snapshots::api::change in changes on bucket,

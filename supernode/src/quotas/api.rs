@@ -6,7 +6,7 @@ use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
 use rusqlite::Connection;
 
-use super::{apply, read};
+use super::{apply, read, room};
 use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::LoginSession;
@@ -50,4 +50,19 @@ pub(crate) async fn list(
         read::list(ApplyContext::new(tables, now, u64::MAX), caller, &path, &request.page_token)
     };
     call.scan(list).await
+}
+
+pub(crate) async fn room(call: Call, request: wire::GetRoomRequest) -> Result<wire::Room, RpcError> {
+    let session = LoginSession::authenticate(&call).await?;
+    let context = &call.context;
+    let path = convert::parse_path(&request.path)?;
+    // Only the leader has the reports of the clusters.
+    context.require_leader()?;
+    let now = context.now();
+    let inquire = move |tables: &Connection| {
+        Ok(room::inquire(ApplyContext::new(tables, now, u64::MAX), session.caller(tables)?, &path)?)
+    };
+    let Some(inquiry) = call.read(inquire).await? else { return Ok(wire::Room::default()) };
+    let disks = context.room(&inquiry.clusters, inquiry.redundancy);
+    Ok(inquiry.into_reply(disks))
 }

@@ -62,6 +62,7 @@ impl wire::buckets_server::Buckets for Buckets {
     refused! {
         set_path_quota(wire::SetPathQuotaRequest) -> wire::PathQuota;
         list_path_quotas(wire::ListPathQuotasRequest) -> wire::ListPathQuotasReply;
+        get_room(wire::GetRoomRequest) -> wire::Room;
         list_snapshots(wire::ListSnapshotsRequest) -> wire::ListSnapshotsReply;
         change_snapshot(wire::ChangeSnapshotRequest) -> wire::ChangeSnapshotReply;
         diff_snapshots(wire::DiffSnapshotsRequest) -> wire::DiffSnapshotsReply;

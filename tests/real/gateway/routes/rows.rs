@@ -217,6 +217,7 @@ const SHARING: &[Row] = &[
     ("PATCH quotas", MANAGE, |all, name| {
         change("quotas").body(json!({"path": directory(all, name), "limit_bytes": 9})).with_list_probe("quotas", name)
     }),
+    ("GET room", "fff+f+++", |_, _| read("room?path=/team/docs/new", "\"writable\":true")),
     ("GET groups", "ffffDD++", |_, _| read("groups", "staff")),
     ("POST groups", ADMIN, |_, name| change("groups").body(json!({"name": name})).with_list_probe("groups", name)),
     ("PATCH groups/{name}", ADMIN, |all, name| {

@@ -1,0 +1,125 @@
+//! The room for new files at any path.
+//!
+//! Invariant (P9): the reply is the same for a path where the caller may not write, and for a bucket that does not
+//! exist. A link gets no figure. Only administrators learn the exact room on the disks.
+
+use common::path::RemotePath;
+use proto::buckets::v1 as wire;
+use proto::buckets::v1::room_limit::Holder as WireHolder;
+use proto::rights::Rights;
+use rusqlite::Connection;
+
+use crate::core::headroom::{Headroom, Holder, Unit};
+use crate::core::permission::Caller;
+use crate::core::quota::Scope;
+use crate::core::room::{Redundancy, Room};
+use crate::model::access::{rules, user};
+use crate::model::apply_context::ApplyContext;
+use crate::model::buckets::bucket::{self, Bucket};
+use crate::model::buckets::usage;
+use crate::model::clusters::allowed::AllowedClusters;
+use crate::model::clusters::policy;
+use crate::model::mounts::registration::is_share_link;
+use crate::model::quotas::room;
+use crate::model::trash::purger::Demand;
+
+/// The room that the quotas leave, and the disks that new files would take.
+pub(super) struct Inquiry {
+    quotas: wire::Room,
+    pub(super) clusters: AllowedClusters,
+    pub(super) redundancy: Redundancy,
+    is_exact: bool,
+}
+
+impl Inquiry {
+    pub(super) fn into_reply(self, disks: Option<Room>) -> wire::Room {
+        let disks = disks.map(|room| if self.is_exact { room } else { room.coarse() });
+        let disks = disks.map(|room| wire::RoomLimit {
+            holder: WireHolder::Disks.into(),
+            name: String::new(),
+            room: room.now,
+            limit: Some(room.capacity),
+            used: self.is_exact.then(|| room.capacity.saturating_sub(room.now)),
+        });
+        wire::Room { disks, ..self.quotas }
+    }
+}
+
+/// `None` if `caller` may not write at `path`, or is a link. At `/`, an access key gets the room at its own path.
+pub(super) fn inquire(at: ApplyContext<'_>, caller: Caller, path: &RemotePath) -> rusqlite::Result<Option<Inquiry>> {
+    let tables = at.tables;
+    let (scope, key_rights) = rules::key_scope(tables, caller)?;
+    if !key_rights.contains(Rights::WRITE) || is_share_link(tables, caller)? {
+        return Ok(None);
+    }
+    let is_exact = caller.admin && caller.key.is_none();
+    let path = if path.is_root() { &scope } else { path };
+    if path.is_root() {
+        let quotas =
+            wire::Room { writable: true, bytes: of_account(tables, caller, key_rights)?, ..Default::default() };
+        return Ok(Some(Inquiry {
+            quotas,
+            clusters: AllowedClusters::default(),
+            redundancy: Redundancy::DEFAULT,
+            is_exact,
+        }));
+    }
+    let (bucket, rules) = rules::rules(tables, caller, path)?;
+    let Some(bucket) = bucket.filter(|_| rules.rights(caller).contains(Rights::WRITE)) else { return Ok(None) };
+    let room = room::at_path(at, caller, path, Demand::of_inquiry(0))?;
+    let describe = |headroom: Option<Headroom>| headroom.map(|it| describe(tables, &bucket, path, &it)).transpose();
+    Ok(Some(Inquiry {
+        quotas: wire::Room { writable: true, bytes: describe(room.bytes)?, files: describe(room.files)?, disks: None },
+        clusters: AllowedClusters::of(tables, bucket.id)?,
+        redundancy: Redundancy { copies: bucket.copies, clusters: policy::of(tables, bucket.id)?.clusters },
+        is_exact,
+    }))
+}
+
+/// The room that the caller's own quota leaves in all of her buckets.
+fn of_account(tables: &Connection, caller: Caller, key_rights: Rights) -> rusqlite::Result<Option<wire::RoomLimit>> {
+    let Some(user) = user::by_id(tables, caller.id)?.filter(|it| it.quota_bytes.is_some()) else { return Ok(None) };
+    let mut quota = user.quota(u64::MAX);
+    if key_rights.contains(Rights::DELETE) {
+        quota = quota.with_usage(Scope::Owner, usage::of_owner(tables, user.id)?);
+    }
+    let sees_usage = key_rights.contains(Rights::LIST);
+    Ok(quota.room().map(|room| wire::RoomLimit {
+        holder: WireHolder::Owner.into(),
+        name: user.name,
+        room,
+        limit: quota.limit().filter(|_| sees_usage),
+        used: sees_usage.then_some(user.used_bytes),
+    }))
+}
+
+/// Names the holder, and adds the usage for a caller who may see the limit.
+fn describe(
+    tables: &Connection,
+    bucket: &Bucket,
+    path: &RemotePath,
+    headroom: &Headroom,
+) -> rusqlite::Result<wire::RoomLimit> {
+    let used_below = |directory: &str| {
+        let quota = room::quotas_at(tables, bucket, path)?.into_iter().find(|it| it.path == directory);
+        Ok::<_, rusqlite::Error>(quota.map(|it| it.used.of(headroom.unit)))
+    };
+    let (holder, name, used) = match &headroom.holder {
+        Holder::Directory(directory) => (WireHolder::Directory, directory.clone(), used_below(directory)?),
+        Holder::OtherLink => (WireHolder::Directory, String::new(), None),
+        Holder::Bucket(name) => {
+            let used = match headroom.unit {
+                Unit::Bytes => bucket::details(tables, bucket.id)?.map(|it| it.used_bytes),
+                Unit::Files => used_below(&format!("/{name}"))?,
+            };
+            (WireHolder::Bucket, name.clone(), used)
+        }
+        Holder::Owner => {
+            let owner = user::by_id(tables, bucket.owner)?;
+            let used = owner.as_ref().map(|it| it.used_bytes);
+            (WireHolder::Owner, owner.map(|it| it.name).unwrap_or_default(), used)
+        }
+    };
+    let Headroom { left, limit, .. } = *headroom;
+    Ok(wire::RoomLimit { holder: holder.into(), name, room: left, limit, used: limit.and(used) })
+}
