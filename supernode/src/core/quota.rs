@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 
 use common::error::Kind;
-use common::units::ByteCount;
+use common::units::{ByteCount, CHUNK_BYTES_MAX};
 use proto::error::ErrorCode;
 
 use crate::core::headroom::Headroom;
@@ -12,6 +12,14 @@ use crate::core::refusal::Refusal;
 
 /// Names the trash in a refusal. The text is the same whether there is such trash or not (P9).
 pub(crate) const TRASH_WITHOUT_RIGHT: &str = "trash, which a write purges only where its writer has the right `delete`";
+
+/// The smallest size limit in the ticket of a writer who may not see the usage.
+const COARSE_ROOM_BYTES_MIN: u64 = CHUNK_BYTES_MAX;
+
+/// Rounds a room up to a power of two, for a ticket. The result bounds the uploads without revealing the room (P9).
+pub(crate) fn round_up_room(bytes: u64) -> u64 {
+    bytes.max(COARSE_ROOM_BYTES_MIN).checked_next_power_of_two().unwrap_or(u64::MAX)
+}
 
 /// The stored bytes of one or more buckets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -77,6 +85,8 @@ pub(crate) struct Quota {
     limit: Option<u64>,
     used: u64,
     reserved: u64,
+    /// An upper bound of the trash in `used` that a larger write could purge.
+    uncounted: u64,
     /// Whether the usage is hidden from the caller (P9).
     concealed: bool,
     /// Whether the writer may purge the whole trash of her bucket.
@@ -88,12 +98,17 @@ pub(crate) struct Quota {
 impl Quota {
     /// A `limit` of `None` means no limit.
     pub(crate) const fn new(limit: Option<u64>, used: u64, reserved: u64) -> Self {
-        Self { limit, used, reserved, concealed: false, may_purge: true, breakdown: None }
+        Self { limit, used, reserved, uncounted: 0, concealed: false, may_purge: true, breakdown: None }
     }
 
     /// Adds the breakdown of the used bytes. Trash that may be purged no longer counts.
     pub(crate) const fn with_usage(self, scope: Scope, usage: Usage) -> Self {
         Self { breakdown: Some((scope, usage)), ..self.without(usage.purgeable) }
+    }
+
+    /// Notes that up to `bytes` more of the trash may be purgeable.
+    pub(crate) const fn with_uncounted_trash(self, bytes: u64) -> Self {
+        Self { uncounted: bytes, ..self }
     }
 
     /// Stops counting `bytes` that the write can free.
@@ -140,9 +155,17 @@ impl Quota {
         self.used.saturating_add(self.reserved)
     }
 
-    /// The size limit to put in an upload ticket. The uploader can read the ticket, so the limit must not reveal hidden
-    /// usage.
+    /// The size limit to put in an upload ticket, which the uploader can read. If the usage is hidden, it is a coarse
+    /// upper bound of the room, and the publication checks the exact one.
     pub(crate) fn size_max(self) -> Option<u64> {
+        if !self.concealed {
+            return self.room();
+        }
+        Self { reserved: 0, ..self.without(self.uncounted) }.room().map(round_up_room)
+    }
+
+    /// The size limit in a ticket below level `DIRECTORY_QUOTAS`.
+    pub(crate) fn room_or_limit(self) -> Option<u64> {
         if self.concealed { self.limit } else { self.room() }
     }
 
@@ -243,6 +266,19 @@ mod tests {
         assert!(nothing.admit(0).is_ok());
         assert_eq!(nothing.admit(1).map_err(|r| r.kind()), Err(Kind::Full));
         assert_eq!(Quota::new(Some(10), 9, 1).admit(1).map_err(|r| r.kind()), Err(Kind::Full));
+    }
+
+    #[test]
+    fn ticket_of_hidden_usage_covers_the_room_and_does_not_depend_on_the_limit() {
+        let size_max = |limit: u64, room: u64, trash| {
+            Quota::new(Some(limit), limit - room, 5).with_uncounted_trash(trash).hide_usage().size_max()
+        };
+        for limit in [1 << 31, 3 << 40] {
+            assert_eq!([0, 1, 1 << 26].map(|room| size_max(limit, room, 0)), [Some(1 << 26); 3]);
+            assert_eq!([(1 << 29) + 1, 1 << 30].map(|room| size_max(limit, room, 0)), [Some(1 << 30); 2]);
+            assert_eq!(size_max(limit, 0, 1 << 30), Some(1 << 30));
+        }
+        assert_eq!(Quota::new(None, 7, 0).hide_usage().size_max(), None);
     }
 
     #[test]

@@ -20,7 +20,6 @@ use std::time::Duration;
 
 use common::ids::{AttemptId, Epoch, Generation, NodeId, ReplicaId, UploadId, UserId};
 use common::time::Instant;
-use common::units::ByteCount;
 use proto::CHUNKS_PER_VERSION_MAX;
 
 use super::placement::Placement;
@@ -81,16 +80,14 @@ pub(crate) struct PlannedAttempt {
     pub(crate) length: u64,
 }
 
-/// The user's charges have reached the limit, and there is no earlier attempt at the chunk to reuse.
+/// The user's charges have reached the limit, and there is no earlier attempt at the chunk to reuse. The text has no
+/// figure, because the charges include the uploads of other writers (P9).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
-    "the write allowance of twice the quota is used up: unfinished and recent uploads take {} until their space can \
-     be reclaimed",
-    ByteCount::new(*.bytes)
+    "the write allowance of twice the quota is used up by unfinished and recent uploads, until their space can be \
+     reclaimed"
 )]
-pub(crate) struct QuotaExhausted {
-    bytes: u64,
-}
+pub(crate) struct QuotaExhausted;
 
 #[derive(Clone, Copy, Debug)]
 struct Attempt {
@@ -178,7 +175,7 @@ impl WriteQuota {
         let again = earlier
             .filter(|(_, earlier)| earlier.length >= chunk.length)
             .min_by_key(|(_, earlier)| (!suits(earlier.place), earlier.repeats));
-        let ((_, attempt), earlier) = again.ok_or(QuotaExhausted { bytes: account.charged_bytes() })?;
+        let ((_, attempt), earlier) = again.ok_or(QuotaExhausted)?;
         earlier.repeats += 1;
         Ok(Some(PlannedAttempt { attempt: *attempt, place: earlier.place, length: earlier.length }))
     }

@@ -54,7 +54,7 @@ fn a_write_only_user_learns_neither_versions_nor_usage() {
     assert_eq!(open(1, false, Some(version)).unwrap_err(), open(1, false, Some(version + 1)).unwrap_err());
     assert!(!open(900, false, None).unwrap_err().message().contains("77"));
     let Ok(Reply::Upload(opened)) = open(1, false, None) else { panic!("the upload was refused") };
-    assert_eq!((opened.size_max, opened.charged_to, opened.delegated), (Some(777), Some(user_id), true));
+    assert_eq!((opened.size_max, opened.charged_to, opened.delegated), (Some(64 << 20), Some(user_id), true));
 }
 
 #[test]

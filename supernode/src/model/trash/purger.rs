@@ -123,15 +123,21 @@ impl Purger<'_> {
         let mut of_bucket = Quota::new(details.quota_bytes, details.used_bytes, 0);
         let needed = of_owner.excess(demand.size_bytes).max(of_bucket.excess(demand.size_bytes));
         if of_owner.is_limited() && level_of_tables(self.tables)? >= old_levels::TRASH_RULES {
-            let usage = self.narrow(usage::of_owner_for(self.tables, bucket)?, needed)?;
-            of_owner = of_owner.with_usage(quota::Scope::Owner, usage);
+            of_owner = self.deduct(of_owner, quota::Scope::Owner, usage::of_owner_for(self.tables, bucket)?, needed)?;
         }
         if of_bucket.is_limited() && level_of_tables(self.tables)? >= old_levels::TRASH_RULES {
-            let usage = self.narrow(usage::of_bucket(self.tables, bucket)?, needed)?;
-            of_bucket = of_bucket.with_usage(quota::Scope::Bucket, usage);
+            of_bucket = self.deduct(of_bucket, quota::Scope::Bucket, usage::of_bucket(self.tables, bucket)?, needed)?;
         }
         let quota = of_owner.tighter(of_bucket);
         Ok(if *self.scope == Scope::Bucket { quota } else { quota.without_right_to_purge() })
+    }
+
+    /// Deducts from `quota` the trash of `usage` that this writer may purge. May stop counting at `needed`.
+    fn deduct(self, quota: Quota, holder: quota::Scope, usage: Usage, needed: u64) -> rusqlite::Result<Quota> {
+        let narrowed = self.narrow(usage, needed)?;
+        let has_stopped = matches!(self.scope, Scope::Below(_)) && narrowed.purgeable >= needed;
+        let uncounted = if has_stopped { usage.purgeable - narrowed.purgeable } else { 0 };
+        Ok(quota.with_usage(holder, narrowed).with_uncounted_trash(uncounted))
     }
 
     /// Lowers the purgeable bytes of `usage` to those that this writer may purge. May stop counting at `needed`.

@@ -17,6 +17,7 @@ use proto::rights::Rights;
 
 use crate::core::directory_quota::{self, Amount, Charges, DirectoryQuota, Shortage};
 use crate::core::node::NameIn;
+use crate::core::quota::round_up_room;
 use crate::core::refusal::Refusal;
 use crate::core::tense::Tense;
 use crate::model::access::rules;
@@ -135,10 +136,10 @@ impl Authorized<'_> {
         slot.map_or(Ok(Charges::default()), |slot| self.charges_at(&slot, u64::MAX, self.permit.sees_entry, None))
     }
 
-    /// The size that `charges` allow, for a ticket or a mount. `None` without a limit, and for a link (P9).
+    /// The size that `charges` allow, for a ticket or a mount. `None` without a limit. Coarse for a link (P9).
     pub(crate) fn directory_size_max(&self, charges: &Charges) -> rusqlite::Result<Option<u64>> {
         match charges.size_max() {
-            Some(_) if is_share_link(self.at.tables, self.caller)? => Ok(None),
+            Some(bytes) if is_share_link(self.at.tables, self.caller)? => Ok(Some(round_up_room(bytes))),
             size_max => Ok(size_max),
         }
     }

@@ -1,6 +1,7 @@
 //! Who may set a quota, and which figures each caller learns (P9).
 
 use proto::names_log::v1::change_access::Change;
+use proto::names_log::v1::reply::Body as Reply;
 use proto::rights::Rights;
 
 use super::*;
@@ -98,6 +99,20 @@ fn refusal_shows_exact_sizes_if_the_rounded_ones_are_equal() {
         message(&mut group, "ada", "/ada/p/f", 2109),
         "cannot add 2049 B: the quota of directory /ada/p (2.1 KiB) has room for 2048 B"
     );
+}
+
+#[test]
+fn ticket_of_a_member_or_a_link_has_neither_the_limit_nor_the_exact_room() {
+    let mut group = with_project();
+    group.grant("ada", "/ada/p", "bob", MEMBER);
+    let sender = upload_link(&mut group, "/ada/p");
+    group.set_bucket(only!(quota_bytes: Some(700 << 20)));
+    let limits = ["ada", "bob", sender.as_str()].map(|user| {
+        let stream = log::OpenUpload { size_hint: None, ..group.open_command(user, "/ada/p/x") };
+        let Ok(Reply::Upload(state)) = group.run(Command::OpenUpload(stream)) else { panic!("{user}") };
+        [state.size_max.unwrap(), state.directory_size_max.unwrap()]
+    });
+    assert_eq!(limits, [[(700 << 20) - 60, 40], [1 << 30, 40], [1 << 30, 64 << 20]]);
 }
 
 #[test]

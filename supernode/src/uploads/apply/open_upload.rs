@@ -8,7 +8,7 @@ use common::error::Kind;
 use common::ids::{ClusterGeneration, IdempotencyKey, UploadId, UserId, VersionId};
 use common::lifecycle::Session as State;
 use common::time::ClusterTime;
-use consensus::SpaceUse;
+use consensus::{SpaceUse, level_of_tables};
 use proto::error::ErrorCode;
 use proto::mounts::v1::MountWrite;
 use proto::names_log::v1 as log;
@@ -31,14 +31,15 @@ use crate::model::audit::event::Topic;
 use crate::model::clusters::cluster::{self, Cluster, ClusterNumber};
 use crate::model::clusters::policy;
 use crate::model::command::{ApplyResult, Audit, Declaration, Effects, LogCommand, RpcReply};
-use crate::model::error::ApplyError;
+use crate::model::error::{ApplyError, split_refusal};
 use crate::model::fields::{parse_cluster_id, parse_key, parse_path};
 use crate::model::uploads::session::{self, UploadSession, UploadTerms};
 use crate::model::write::author::{Address, Author, Authorized};
 use crate::model::write::edits::Basis;
 use crate::model::write::new_version::NewVersion;
 use crate::model::write::writer::Timing;
-use crate::model::{counter, requests};
+use crate::model::{counter, levels, requests};
+use crate::uploads::apply::mount_target;
 use crate::uploads::apply::mount_upload::{self, UploadRoom};
 use crate::uploads::apply::requirements::{largest_in_upload, level_of_upload};
 
@@ -136,9 +137,10 @@ pub(super) fn new_session(
 
 fn terms(target: &Authorized<'_>, room: &UploadRoom) -> rusqlite::Result<UploadTerms> {
     let permit = &target.permit;
+    let is_coarse = level_of_tables(target.at.tables)? >= levels::DIRECTORY_QUOTAS;
     Ok(UploadTerms {
         policy: policy::of(target.at.tables, permit.bucket.id)?,
-        size_max: room.quota.size_max(),
+        size_max: if is_coarse { room.quota.size_max() } else { room.quota.room_or_limit() },
         directory_size_max: target.directory_size_max(&room.charges)?,
         copies: permit.bucket.copies,
         charged_to: Some(permit.bucket.owner),
@@ -280,18 +282,21 @@ fn renewed_terms(at: ApplyContext<'_>, caller: Caller, session: &UploadSession) 
 }
 
 /// The reply to a mount that renews the ticket of its open `session`, although a lease now forbids the publication.
-/// The ticket's limit is the whole quota, because the publication may free space once the lease has ended.
+/// The ticket's limit includes the replaced file, because the publication may free it once the lease has ended.
 /// Returns `None` for the session of another client. Writes nothing.
 pub(crate) fn reply_despite_lease(
     at: ApplyContext<'_>,
     caller: Caller,
     session: &UploadSession,
 ) -> Result<Option<log::UploadState>, ApplyError> {
-    if mount_write(session.metadata.0.write.as_ref()).is_none() {
-        return Ok(None);
-    }
+    let Some(write) = mount_write(session.metadata.0.write.as_ref()) else { return Ok(None) };
     let target = author(at, caller).authorize(Address::Path(&parse_path(&session.path)?), Rights::WRITE)?;
-    let room = UploadRoom { quota: target.quota(0)?.hide_usage(), charges: Charges::default() };
+    // The file may have been renamed since the upload was opened.
+    let address = write.target.as_ref().map_or(Address::Place(None), mount_target::address_of);
+    let found = split_refusal(author(at, caller).authorize(address, Rights::WRITE))?;
+    let replaced = found.as_ref().unwrap_or(&target);
+    let freed_bytes = replaced.file()?.filter(|_| replaced.permit.sees_entry).map_or(0, |file| file.size_bytes);
+    let room = UploadRoom { quota: target.quota(0)?.without(freed_bytes).hide_usage(), charges: Charges::default() };
     reply(at, session, terms(&target, &room)?).map(Some)
 }
 

@@ -77,7 +77,7 @@ fn a_chunk_that_is_planned_again_and_again_gets_its_earlier_attempts() {
         world.plan(1, index, MIB, NOW).unwrap();
     }
     assert_eq!(world.charged(), 2 * ROOM + SPARE);
-    assert_eq!(world.plan(2, 0, MIB, NOW), Err(QuotaExhausted { bytes: 2 * ROOM + SPARE }));
+    assert_eq!(world.plan(2, 0, MIB, NOW), Err(QuotaExhausted));
     assert!(world.plan(1, 0, 2 * MIB, NOW).is_err(), "an earlier attempt is not long enough");
 }
 
