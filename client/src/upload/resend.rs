@@ -39,7 +39,11 @@ pub(super) async fn seal_until_done(
         if let Some(source) = source {
             growth::verify_source(sending, chunks, source).await?;
         }
-        let need = match seal::seal(session, sending.base.as_deref(), chunks, content).await? {
+        let outcome = match seal::seal(session, sending.base.as_deref(), chunks, content).await {
+            Ok(outcome) => outcome,
+            Err(error) => return Err(session.explain_overrun(error, content.size).await),
+        };
+        let need = match outcome {
             SealOutcome::Published(publication) => return Ok(publication),
             SealOutcome::Refused { code, message } => return Err(Error::Refused { code, message }),
             SealOutcome::Abandoned => return Err(abandoned_error()),

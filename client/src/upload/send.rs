@@ -35,6 +35,8 @@ use crate::routing::NodeProblem;
 /// The backoff between attempts at one chunk. [`crate::Limits::chunk_tries_max`] limits their number.
 const CHUNK_RETRY: Schedule =
     Schedule { first: Duration::from_millis(50), longest: Duration::from_secs(2), tries_max: u32::MAX };
+/// How long a refusal by a quota waits for the rest of a stream's chunk, so that it can name the size.
+const CHUNK_END_WAIT: Duration = Duration::from_secs(1);
 
 /// A stored chunk.
 #[derive(Clone)]
@@ -169,7 +171,7 @@ impl ChunkSender {
                 return Ok((job.index, ChunkOutcome::Kept(end)));
             }
         }
-        let stored = self.send(&job).await?;
+        let stored = self.send_or_explain(&job).await?;
         Ok((job.index, ChunkOutcome::Stored(stored)))
     }
 
@@ -188,6 +190,21 @@ impl ChunkSender {
             return Err(refusal);
         }
         self.plans.plan(job.index, avoid, Some(length)).await
+    }
+
+    /// Like [`ChunkSender::send`], but a chunk beyond the ticket's limit fails with the refusal of the quota.
+    pub(super) async fn send_or_explain(&self, job: &ChunkJob) -> Result<AckedChunk, Error> {
+        let error = match self.send(job).await {
+            Err(error) if error.error_code() == ErrorCode::OverReservation => error,
+            sent => return sent,
+        };
+        if job.source.length_hint().is_none() {
+            let clock = &self.session.router.settings.seams.clock;
+            clock.timeout(CHUNK_END_WAIT, Box::pin(job.source.compute_digests())).await;
+        }
+        // A plan can be refused before the chunk's first byte has been read.
+        let size = u64::from(job.index) * self.session.chunk_bytes + job.source.known_length().max(1);
+        Err(self.session.explain_overrun(error, size).await)
     }
 
     /// Sends one chunk, with retries, until it is stored or the upload gives up its cluster.

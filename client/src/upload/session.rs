@@ -161,6 +161,7 @@ async fn open_session(
         home_cluster_id: if avoided_cluster_ids.contains(&home) { Bytes::new() } else { home },
         avoided_cluster_ids,
         only_existing,
+        only_checks_quotas: false,
         request_id: router.item_request_id(),
         writer_site: router.writer_site().await,
     };
@@ -310,6 +311,20 @@ impl OpenedUpload {
     /// Asks the supernodes for the current state of the upload.
     pub(super) async fn fetch_outcome(&self) -> Result<UploadOutcome, Error> {
         UploadOutcome::of(send_open(&self.router, &self.request).await?.status.unwrap_or_default())
+    }
+
+    /// Replaces `error`, if the cluster has found `size` bytes to exceed the ticket, by the supernodes' refusal of that
+    /// size. Only they know whose limit it is. The error stays if the size fits by now, or if they cannot tell.
+    pub(super) async fn explain_overrun(&self, error: Error, size: u64) -> Error {
+        if error.error_code() != ErrorCode::OverReservation {
+            return error;
+        }
+        let size_hint = Some(size.max(self.request.size_hint.unwrap_or(0)));
+        let request = names::OpenUploadRequest { size_hint, only_checks_quotas: true, ..self.request.clone() };
+        match Box::pin(self.router.ask(CallSpec::leader("upload", self.router.supernodes()), request)).await {
+            Err(refusal) if refusal.error_code() == ErrorCode::Quota => refusal,
+            _ => error,
+        }
     }
 
     /// Reads the upload's status. Does not reopen the upload if the supernodes have lost its session.

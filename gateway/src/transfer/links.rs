@@ -288,7 +288,10 @@ impl Link {
             (_, ErrorCode::Exists) => "a file with this name already exists".to_owned(),
             (_, ErrorCode::NotADirectory) => "a part of the path is a file".to_owned(),
             (_, ErrorCode::NotFound) => "the link has no such file or directory".to_owned(),
-            (StatusCode::INSUFFICIENT_STORAGE, _) => "there is not enough space for the file".to_owned(),
+            // The code would tell which limit has refused.
+            (StatusCode::INSUFFICIENT_STORAGE, _) => {
+                return Problem::new(problem.status, ErrorCode::Quota, "there is not enough space for the file");
+            }
             (status, _) if status.is_server_error() => "the transfer failed; try again later".to_owned(),
             _ => problem.detail.replace(self.path.as_str(), self.path.name().unwrap_or_default()),
         };

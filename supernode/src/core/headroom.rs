@@ -39,6 +39,8 @@ pub(crate) enum Holder {
     Bucket(String),
     /// The bucket's owner, with all of their buckets.
     Owner,
+    /// The user of this name, who is to become a bucket's owner.
+    User(String),
 }
 
 impl fmt::Display for Holder {
@@ -48,6 +50,7 @@ impl fmt::Display for Holder {
             Self::OtherLink => f.write_str("a directory that has a hard link of the file"),
             Self::Bucket(name) => write!(f, "bucket {name}"),
             Self::Owner => f.write_str("the bucket's owner"),
+            Self::User(name) => write!(f, "user {name}"),
         }
     }
 }
@@ -72,7 +75,7 @@ impl Headroom {
         format!("cannot add {needed}: the quota of {holder}{limit} has room for {}", unit.format(*left, is_exact))
     }
 
-    /// The refusal of `needed` more by a limit that counts only current files.
+    /// The refusal of `needed` more, which does not say what holds the space.
     pub(crate) fn refuse(&self, needed: u64) -> Refusal {
         let hint = match &self.holder {
             Holder::Directory(path) => {
@@ -80,6 +83,7 @@ impl Headroom {
             }
             Holder::OtherLink => "replace the file instead of changing it in place".to_owned(),
             Holder::Bucket(_) | Holder::Owner => "delete files, or ask an administrator for a larger quota".to_owned(),
+            Holder::User(name) => format!("raise it with `dbfs user set {name} --quota SIZE`, or empty the trash"),
         };
         Refusal::new(Kind::Full, ErrorCode::Quota, self.describe(needed)).hint(hint)
     }

@@ -114,7 +114,7 @@ fn describe(
             };
             (WireHolder::Bucket, name.clone(), used)
         }
-        Holder::Owner => {
+        Holder::Owner | Holder::User(_) => {
             let owner = user::by_id(tables, bucket.owner)?;
             let used = owner.as_ref().map(|it| it.used_bytes);
             (WireHolder::Owner, owner.map(|it| it.name).unwrap_or_default(), used)

@@ -22,11 +22,10 @@ use crate::core::pressure::Verdict;
 use crate::core::quota::TRASH_WITHOUT_RIGHT;
 use crate::core::refusal::Refusal;
 use crate::core::room;
-use crate::model::access::{rules, user};
-use crate::model::buckets::{bucket, owner, usage};
+use crate::model::access::rules;
+use crate::model::buckets::{owner, usage};
 use crate::model::clusters::allowed::AllowedClusters;
 use crate::model::error::ApplyError;
-use crate::model::quotas;
 use crate::model::trash::purger::Scope;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -59,14 +58,6 @@ pub(crate) async fn refuse_upload(
     let inspect = move |tables: &Connection| {
         let caller = session.caller(tables)?;
         let permit = rules::authorize(tables, caller, &path, Rights::WRITE)?;
-        let of_bucket = bucket::details(tables, permit.bucket.id)?.and_then(|it| it.quota_bytes);
-        let of_owner = user::by_id(tables, permit.bucket.owner)?.and_then(|it| it.quota_bytes);
-        let of_directories = quotas::room::quotas_at(tables, &permit.bucket, &path)?;
-        let mut limits = of_directories.iter().filter_map(|it| it.limits.bytes).chain(of_bucket).chain(of_owner);
-        // A write that its quota would refuse must purge nothing.
-        if limits.any(|limit| size_hint.is_some_and(|size| size > limit)) {
-            return Ok(None);
-        }
         let scope = Scope::of_writer(tables, caller, &permit.bucket, &path)?;
         let size_bytes = size_hint.unwrap_or(FILE_BYTES_MIN);
         let decided = Debts::of(&leader, tables).record_refusal(&permit.bucket, &scope, size_bytes)?;

@@ -59,7 +59,7 @@ impl Shared {
     async fn store(&self, job: &ChunkJob) -> Result<AckedChunk, Error> {
         loop {
             let sending = self.sending.lock().await.clone();
-            let outcome = sending.send(job).await;
+            let outcome = sending.send_or_explain(job).await;
             let mut current = self.sending.lock().await;
             match outcome {
                 _ if !Arc::ptr_eq(&current.session, &sending.session) => {}

@@ -125,6 +125,14 @@ impl ChunkSource {
         }
     }
 
+    /// The length, or the bytes of a stream that have been read so far.
+    pub(crate) fn known_length(&self) -> u64 {
+        match self {
+            ChunkSource::Part { length, .. } => *length,
+            ChunkSource::Held(chunk) => chunk.state.borrow().frames.iter().map(|frame| frame.len() as u64).sum(),
+        }
+    }
+
     /// Reads the whole chunk without sending it, and returns its length and digests.
     pub(crate) async fn compute_digests(&self) -> Result<ChunkEnd, Error> {
         let mut reader = self.open();

@@ -38,6 +38,24 @@ fn listed(group: &TestGroup, user: &str) -> Vec<String> {
 }
 
 #[test]
+fn refusal_shows_the_usage_to_members_but_not_to_grantees() {
+    let mut group = with_project();
+    group.put("ada", "/project/data");
+    ok(group.set_path_quota("root", "/project", Some(150), None));
+    group.grant("root", "/project/in", "bob", Rights::WRITE);
+    let [of_member, of_grantee] = ["ada", "bob"].map(|user| {
+        let refusal = group.run(Command::PutFile(group.put_command(user, "/project/in/x", &[1; 51]))).unwrap_err();
+        refusal.message().to_owned()
+    });
+    assert_eq!(
+        of_member,
+        "cannot add 51 B: the quota of bucket project (150 B) has room for 50 B; the bucket holds 100 B of current \
+         files"
+    );
+    assert!(of_grantee.starts_with("cannot add 51 B: the quota of bucket project has room for 50 B; it counts"));
+}
+
+#[test]
 fn members_use_the_bucket_without_their_own_quota() {
     let mut group = with_project();
     ok(group.set_quota(0));

@@ -8,6 +8,7 @@
 
 use common::error::Kind;
 use common::ids::{BucketId, DirectoryId, UserId};
+use consensus::level_of_tables;
 use prost::Message;
 use proto::buckets::v1::BucketConfig;
 use proto::erasure::{Code, v1 as erasure};
@@ -17,10 +18,12 @@ use proto::{COPIES_DEFAULT, COPIES_MAX};
 use raft_server::row::NUMBER_MAX;
 use rusqlite::Connection;
 
+use crate::core::headroom::{Headroom, Holder, Unit};
 use crate::core::next_step::ClusterPolicy;
 use crate::core::place::Place;
 use crate::core::refusal::Refusal;
 use crate::model::access::revoke_keys::BucketKeys;
+use crate::model::access::user::User;
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::create_delete::{self, charge, check_bucket_count};
@@ -33,7 +36,7 @@ use crate::model::error::ApplyError;
 use crate::model::fields::check_more_entries;
 use crate::model::snapshots::snapshot::View;
 use crate::model::versions::intermediate;
-use crate::model::webhooks;
+use crate::model::{levels, webhooks};
 
 /// The provisional id of a bucket that has no row yet.
 const NEW_BUCKET: BucketId = BucketId::new(0);
@@ -129,7 +132,7 @@ impl Update {
         if owner.id != self.bucket.owner {
             let details = bucket::details(at.tables, self.bucket.id)?.unwrap_or_default();
             check_bucket_count(at, &owner)?;
-            owner.quota(0).admit(details.used_bytes)?;
+            check_quota(at.tables, &owner, details.used_bytes)?;
             check_more_entries(at, owner.entries, details.entries as usize)?;
             self.owner = Some(owner.id);
         }
@@ -327,6 +330,18 @@ impl Update {
         settings::store(tables, Configuration { bucket: id, ..new })?;
         webhooks::rules::subscribe(tables, id, &notifications)
     }
+}
+
+/// Checks that the quota of a bucket's new `owner` has room for its `bytes`. Only administrators get here.
+fn check_quota(tables: &Connection, owner: &User, bytes: u64) -> Result<(), ApplyError> {
+    let quota = owner.quota(0);
+    let Err(plain) = quota.admit(bytes) else { return Ok(()) };
+    if level_of_tables(tables)? < levels::DIRECTORY_QUOTAS {
+        return Err(plain.into());
+    }
+    let holder = Holder::User(owner.name.clone());
+    let headroom = Headroom { holder, unit: Unit::Bytes, left: quota.room().unwrap_or(0), limit: quota.limit() };
+    Err(headroom.refuse(bytes).into())
 }
 
 pub(crate) fn check_copies(copies: u32) -> Result<(), Refusal> {

@@ -17,6 +17,7 @@ use raft_server::row::{self, TableRow, sql};
 use rusqlite::Connection;
 
 use crate::core::node::Content;
+use crate::core::quota::Quota;
 use crate::model::access::user;
 use crate::model::apply_context::ApplyContext;
 use crate::model::audit::audit_record::{add_caller, store};
@@ -94,14 +95,20 @@ pub(crate) fn next(tables: &Connection) -> rusqlite::Result<Option<Cause>> {
 }
 
 /// Checks that restoring `content` into `bucket` takes no space that an unfinished purge has promised to a write.
-pub(crate) fn admit_restore(at: ApplyContext<'_>, bucket: &Bucket, content: Content) -> Result<(), ApplyError> {
+/// `check` refuses a size that a quota has no room for.
+pub(crate) fn admit_restore(
+    at: ApplyContext<'_>,
+    bucket: &Bucket,
+    content: Content,
+    check: impl FnOnce(Quota, u64) -> Result<(), ApplyError>,
+) -> Result<(), ApplyError> {
     let query = "SELECT EXISTS (SELECT 1 FROM buckets CROSS JOIN trash_purges USING (bucket_id) WHERE owner = ?1)";
     if TABLES.one::<bool>(at.tables, query, [sql(bucket.owner)])?
         && usage::of_bucket(at.tables, bucket)?.purgeable > 0
         && let Some(owner) = user::by_id(at.tables, bucket.owner)?
     {
         let purger = Purger { tables: at.tables, now: at.now, bucket: bucket.id, scope: &Scope::Bucket };
-        purger.quota(bucket, &owner, Demand::default())?.hide_usage().admit(size_of_content(at.tables, content)?)?;
+        check(purger.quota(bucket, &owner, Demand::default())?.hide_usage(), size_of_content(at.tables, content)?)?;
     }
     Ok(())
 }

@@ -70,7 +70,7 @@ impl Editor<'_> {
         let to = &target.path;
         let part = trashed.part.as_ref();
         let content = trashed.content()?;
-        purge::admit_restore(self.at, &self.bucket, content)?;
+        purge::admit_restore(self.at, &self.bucket, content, |quota, bytes| target.check_quota(quota, bytes))?;
         let before = match content {
             Content::Directory(id) => {
                 subtree_totals::check_move(tables, id, to)??;

@@ -11,7 +11,7 @@ use crate::core::publication::Target;
 use crate::core::quota::Quota;
 use crate::core::refusal::Refusal;
 use crate::model::access::user::{self, User};
-use crate::model::buckets::{bucket, usage};
+use crate::model::buckets::{bucket, owner, usage};
 use crate::model::error::ApplyError;
 use crate::model::levels;
 use crate::model::mounts::registration::is_share_link;
@@ -51,7 +51,8 @@ impl Authorized<'_> {
         let scope = if needs_scope { self.purge_scope()? } else { Scope::Bucket };
         let purger = Purger { tables, now: self.at.now, bucket: self.bucket.id, scope: &scope };
         let quota = purger.quota(&self.bucket, owner, demand)?;
-        Ok(if self.permit.delegated { quota.hide_usage() } else { quota })
+        let is_member = needs_scope && owner.is_group() && owner::shows_usage_to(tables, owner.id, self.caller)?;
+        Ok(if self.permit.delegated && !is_member { quota.hide_usage() } else { quota })
     }
 
     /// Checks that `quota` has room for `charged_bytes`, and `charges` for a file of `size_bytes`. If neither has, the
@@ -72,7 +73,7 @@ impl Authorized<'_> {
     }
 
     /// Checks that the `quota` of the bucket or of its owner has room for `size_bytes`.
-    fn check_quota(&self, quota: Quota, size_bytes: u64) -> Result<(), ApplyError> {
+    pub(super) fn check_quota(&self, quota: Quota, size_bytes: u64) -> Result<(), ApplyError> {
         let Err(plain) = quota.admit(size_bytes) else { return Ok(()) };
         if level_of_tables(self.at.tables)? < levels::DIRECTORY_QUOTAS {
             return Err(plain.into());

@@ -11,6 +11,7 @@ use proto::objects::v1::{Attributes, BucketSettings, VersioningState};
 use raft_server::row::Encoded;
 
 use crate::core::attributes::{self, CommandTime};
+use crate::core::headroom;
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
 use crate::model::apply_context::ApplyContext;
@@ -19,6 +20,8 @@ use crate::model::buckets::restrictions::{self, Restrictions};
 use crate::model::buckets::settings;
 use crate::model::error::ApplyError;
 use crate::model::fields::check_entries;
+use crate::model::levels;
+use crate::model::mounts::registration::is_share_link;
 use crate::model::names::history;
 use crate::model::names::slot::Slot;
 use crate::model::trash::purge::{Cause, Purge};
@@ -136,8 +139,16 @@ impl<'a> Writer<'a> {
     ) -> Result<(), ApplyError> {
         match checked {
             Err(ApplyError::Refused(_)) if self.purge(&self.purge_scope()?).can_free_entries(more)? => Ok(()),
+            Err(ApplyError::Refused(_)) if self.hides_figures()? => self.report_refusal(Err(headroom::refuse_link())),
             checked => self.report_refusal(checked),
         }
+    }
+
+    /// Whether the writer is a link, which learns only that its file does not fit (P9).
+    fn hides_figures(&self) -> rusqlite::Result<bool> {
+        let tables = self.at.tables;
+        let Some(caller) = self.rights_of else { return Ok(false) };
+        Ok(level_of_tables(tables)? >= levels::DIRECTORY_QUOTAS && is_share_link(tables, caller)?)
     }
 
     /// The part of the trash that this writer may purge.

@@ -7,6 +7,8 @@ use proto::rights::Rights;
 use super::*;
 use crate::access::tests::shares::link;
 use crate::machine::fixture::{only, refusal};
+use crate::model::buckets::bucket;
+use crate::model::buckets::update::Update;
 
 const MEMBER: Rights = Rights::ALL.without(Rights::MANAGE);
 
@@ -106,13 +108,25 @@ fn ticket_of_a_member_or_a_link_has_neither_the_limit_nor_the_exact_room() {
     let mut group = with_project();
     group.grant("ada", "/ada/p", "bob", MEMBER);
     let sender = upload_link(&mut group, "/ada/p");
-    group.set_bucket(only!(quota_bytes: Some(700 << 20)));
+    group.set_bucket(only!(quota_bytes: Some(700_u64 << 20)));
     let limits = ["ada", "bob", sender.as_str()].map(|user| {
         let stream = log::OpenUpload { size_hint: None, ..group.open_command(user, "/ada/p/x") };
         let Ok(Reply::Upload(state)) = group.run(Command::OpenUpload(stream)) else { panic!("{user}") };
         [state.size_max.unwrap(), state.directory_size_max.unwrap()]
     });
     assert_eq!(limits, [[(700 << 20) - 60, 40], [1 << 30, 40], [1 << 30, 64 << 20]]);
+}
+
+#[test]
+fn refusal_of_a_new_owner_names_her_quota() {
+    let mut group = TestGroup::new();
+    group.put("bob", "/bob/f");
+    ok(group.set_quota(30));
+    let mut update = Update::of(bucket::by_name(&group.tables, "bob").unwrap().unwrap());
+    assert_eq!(
+        refusal(update.set_owner(group.context(), "ada")).message(),
+        "cannot add 100 B: the quota of user ada (30 B) has room for 30 B"
+    );
 }
 
 #[test]

@@ -37,17 +37,20 @@ use crate::core::key_id::scope_idempotency_key;
 use crate::core::metadata::{Limits, Metadata};
 use crate::core::permission::Caller;
 use crate::core::refusal::Refusal;
-use crate::core::{attributes, fingerprint, update};
+use crate::core::{attributes, fingerprint, headroom, update};
 use crate::model::access::rules;
 use crate::model::apply_context::ApplyContext;
 use crate::model::clusters::allowed::AllowedClusters;
 use crate::model::error::{ApplyError, split_refusal};
 use crate::model::fields::{parse_key, parse_path};
+use crate::model::mounts::registration::is_share_link;
 use crate::model::uploads::session::{self, UploadTerms};
 use crate::space::shortage;
 use crate::uploads::api::status;
 use crate::uploads::apply::mount_target;
-use crate::uploads::apply::open_upload::{precheck as precheck_upload, reply as describe_session, reply_despite_lease};
+use crate::uploads::apply::open_upload::{
+    find_quota_refusal, precheck as precheck_upload, reply as describe_session, reply_despite_lease,
+};
 use crate::uploads::read;
 
 /// The longest path hint in a ticket, in bytes.
@@ -72,9 +75,15 @@ pub(crate) async fn open(
     let unreachable = request.avoided_cluster_ids.clone();
     let (repeatable, chunk_bytes) = (request.repeatable, chunk_bytes(context, request.chunk_bytes_max)?);
     let is_sparse = request.is_sparse;
+    let only_checks_quotas = request.only_checks_quotas;
     let criteria = parse_criteria(&request)?;
     let mut command =
         log::OpenUpload { source: Some(call.trail.source()), ..build_open_command(context, session, &path, request)? };
+    if only_checks_quotas {
+        let now = context.now();
+        let find = move |tables: &Connection| find_quota_refusal(ApplyContext::new(tables, now, u64::MAX), &command);
+        return call.read(find).await?.map_or(Ok(wire::UploadSession::default()), |refusal| Err(refusal.into()));
+    }
     let placement = Placement::read(context, &command, criteria, is_sparse).await?;
     if repeatable && context.sessions.by_key(epoch, user, key).is_some() {
         // Renewing an in-memory session proposes no command, so check the right to write here.
@@ -204,7 +213,8 @@ async fn open_in_memory(
 }
 
 /// Chooses the cluster for a new session. If no cluster can be chosen, returns `None` when the upload already has a
-/// session or the command will deny it, and an error otherwise. That error may mention the bucket's place (P9).
+/// session or the command will deny it, and an error otherwise. That error may mention the bucket's place (P9). A write
+/// that a quota refuses gets that refusal, and must purge nothing for the disks.
 async fn choose_cluster(
     context: &Arc<Context>,
     epoch: Epoch,
@@ -221,14 +231,20 @@ async fn choose_cluster(
     };
     let key = parse_key(&upload.idempotency_key)?;
     let target = path.clone();
+    let command = upload.clone();
+    let now = context.now();
     let needs_no_cluster = move |tables: &Connection| {
         Ok(session::by_key(tables, login.user_id(), key)?.is_some()
-            || split_refusal(rules::authorize(tables, login.caller(tables)?, &target, Rights::WRITE))?.is_err())
+            || split_refusal(rules::authorize(tables, login.caller(tables)?, &target, Rights::WRITE))?.is_err()
+            || find_quota_refusal(ApplyContext::new(tables, now, u64::MAX), &command)?.is_some())
     };
     if context.read_local(needs_no_cluster).await? {
         return Ok(None);
     }
-    Err(shortage::refuse_upload(context, login, path, &allowed, placement.stored_bytes(), refusal).await?)
+    let error = shortage::refuse_upload(context, login, path, &allowed, placement.stored_bytes(), refusal).await?;
+    let is_link = move |tables: &Connection| Ok(is_share_link(tables, login.caller(tables)?)?);
+    let hides_cause = error.kind == Kind::Full && context.read_local(is_link).await?;
+    Err(if hides_cause { headroom::refuse_link().into() } else { error })
 }
 
 /// The configured chunk size, or the client's maximum if that is lower.

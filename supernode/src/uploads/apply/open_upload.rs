@@ -36,7 +36,7 @@ use crate::model::fields::{parse_cluster_id, parse_key, parse_path};
 use crate::model::uploads::session::{self, UploadSession, UploadTerms};
 use crate::model::write::author::{Address, Author, Authorized};
 use crate::model::write::edits::Basis;
-use crate::model::write::new_version::NewVersion;
+use crate::model::write::new_version::{Credit, NewVersion};
 use crate::model::write::writer::Timing;
 use crate::model::{counter, levels, requests};
 use crate::uploads::apply::mount_target;
@@ -62,7 +62,7 @@ impl LogCommand for log::OpenUpload {
             return answer_retry(at, caller, &found, self).map(Reply::Upload);
         }
         admit_key(at, self)??;
-        let terms = check_opening(at, &user, caller, self)?;
+        let terms = check_opening(at, &user, caller, self, Credit::Nothing)?;
         let cluster = chosen_cluster(at, self)?;
         let id = counter::next_upload_id(at.tables)?;
         let session = UploadSession {
@@ -156,7 +156,19 @@ pub(crate) fn precheck(at: ApplyContext<'_>, command: &log::OpenUpload) -> Resul
         return Ok(None);
     }
     admit_key(at, command)??;
-    check_opening(at, &user, caller, command).map(Some)
+    check_opening(at, &user, caller, command, Credit::Nothing).map(Some)
+}
+
+/// The refusal of `command` if a quota has no room for it. The session of its key may be open. Writes nothing.
+pub(crate) fn find_quota_refusal(
+    at: ApplyContext<'_>,
+    command: &log::OpenUpload,
+) -> Result<Option<Refusal>, ApplyError> {
+    let (user, caller) = user::caller(at.tables, command.caller)?;
+    let open = session::by_key(at.tables, caller.id, parse_key(&command.idempotency_key)?)?;
+    let credit = open.as_ref().filter(|it| it.state == State::Open).map_or(Credit::Nothing, Credit::Reserved);
+    let checked = split_refusal(check_opening(at, &user, caller, command, credit))?;
+    Ok(checked.err().filter(|refusal| refusal.error_code() == ErrorCode::Quota))
 }
 
 /// Checks whether the command's idempotency key may open a new session. The key must not have a session yet.
@@ -171,6 +183,7 @@ fn check_opening(
     user: &User,
     caller: Caller,
     command: &log::OpenUpload,
+    credit: Credit<'_>,
 ) -> Result<UploadTerms, ApplyError> {
     // The target of a mount is only checked at publication, and that of an append by its patch.
     let is_checked_later = command.write.as_ref().is_some_and(|write| write.mount.is_some() || write.for_append);
@@ -201,7 +214,7 @@ fn check_opening(
         return Err(Refusal::too_large(size_bytes).into());
     }
     let basis = if command.write.as_ref().is_some_and(Write::is_update) { Basis::Expected } else { Basis::Nothing };
-    let candidate = target.offer(NewVersion { size_bytes, condition, basis, ..NewVersion::default() })?;
+    let candidate = target.offer(NewVersion { size_bytes, condition, credit, basis, ..NewVersion::default() })?;
     if condition.contradicts_itself() {
         return Err(Refusal::invalid(
             ErrorCode::Condition,
