@@ -6,7 +6,6 @@ use axum::body::Body;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use client::upload::{Condition, UploadOptions};
-use common::path::RemotePath;
 use dav_server::fs::DavProp;
 use futures::TryStreamExt;
 use proto::error::ErrorCode;
@@ -77,10 +76,9 @@ pub(super) async fn find_properties(target: Target, body: RequestBody) -> Result
     Ok(Response::from_parts(parts, body))
 }
 
-/// The space in the target's bucket.
+/// The space in the target, which is a directory.
 async fn space(Target { caller, path, .. }: &Target) -> Result<Space, Problem> {
-    let bucket: RemotePath = format!("/{}", path.bucket().unwrap_or_default()).parse()?;
-    Ok(caller.mounts().space(dead_properties::locate(caller, &bucket).await?.1).await?)
+    Ok(caller.mounts().space(dead_properties::locate(caller, path).await?.1).await?)
 }
 
 /// Collects the library's output, which has one piece per entry, into larger pieces.
