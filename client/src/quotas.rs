@@ -226,7 +226,21 @@ impl Quotas<'_> {
     /// # Errors
     /// `E_FEATURE_LEVEL` from a supernode of 0.4.0.
     pub async fn room(self, path: &RemotePath) -> Result<Room, Error> {
-        Ok(self.0.read("get room", wire::GetRoomRequest { path: path.to_string() }).await?.into())
+        let request = wire::GetRoomRequest { path: path.to_string(), ..Default::default() };
+        Ok(self.0.read("get room", request).await?.into())
+    }
+
+    /// Checks that the quotas at `path` have room for `bytes` and `files` more. Succeeds if the caller may not write
+    /// there, and with a supernode of 0.4.0, which cannot tell.
+    ///
+    /// # Errors
+    /// `E_QUOTA`, as for a write.
+    pub async fn check_room(self, path: &RemotePath, bytes: u64, files: u64) -> Result<(), Error> {
+        let request = wire::GetRoomRequest { path: path.to_string(), added_bytes: bytes, added_files: files };
+        match self.0.read("check the room", request).await {
+            Err(error) if error.error_code() == ErrorCode::FeatureLevel => Ok(()),
+            checked => checked.map(drop),
+        }
     }
 
     async fn send(self, path: &RemotePath, change: QuotaChange, dry_run: bool) -> Result<PathQuota, Error> {

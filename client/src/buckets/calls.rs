@@ -23,7 +23,15 @@ impl<'a> Buckets<'a> {
     /// # Errors
     /// `Denied` without a valid token.
     pub async fn list(self) -> Result<Vec<BucketDetails>, Error> {
-        self.query_buckets(None).await
+        self.query_buckets(wire::ListBucketConfigsRequest::default()).await
+    }
+
+    /// Like [`Buckets::list`], with [`BucketDetails::room_bytes`].
+    ///
+    /// # Errors
+    /// `Denied` without a valid token.
+    pub async fn list_with_room(self) -> Result<Vec<BucketDetails>, Error> {
+        self.query_buckets(wire::ListBucketConfigsRequest { with_room: true, ..Default::default() }).await
     }
 
     /// Returns `None` if the bucket does not exist, or if the caller has no right in it.
@@ -31,7 +39,8 @@ impl<'a> Buckets<'a> {
     /// # Errors
     /// `Denied` without a valid token.
     pub async fn find(self, name: &str) -> Result<Option<BucketDetails>, Error> {
-        Ok(self.query_buckets(Some(name)).await?.pop())
+        let request = wire::ListBucketConfigsRequest { name: Some(name.to_owned()), ..Default::default() };
+        Ok(self.query_buckets(request).await?.pop())
     }
 
     /// Creates or changes a bucket. Either all settings of `config` are applied, or none.
@@ -79,11 +88,11 @@ impl<'a> Buckets<'a> {
         self.0.change("delete bucket", request).await.map(drop)
     }
 
-    fn query_buckets(self, name: Option<&'a str>) -> BoxFuture<'a, Result<Vec<BucketDetails>, Error>> {
+    fn query_buckets(self, first: wire::ListBucketConfigsRequest) -> BoxFuture<'a, Result<Vec<BucketDetails>, Error>> {
         Box::pin(async move {
             let (mut buckets, mut page_token) = (Vec::new(), String::new());
             loop {
-                let request = wire::ListBucketConfigsRequest { name: name.map(str::to_owned), page_token };
+                let request = wire::ListBucketConfigsRequest { page_token, ..first.clone() };
                 let page = self.0.read("list buckets", request).await?;
                 buckets.extend(page.buckets.into_iter().map(BucketDetails::from));
                 page_token = page.next_page_token;

@@ -77,6 +77,13 @@ details! {
     audit_reads: bool = audit_reads.unwrap_or_default(), from audit_reads;
     /// Whether the caller uses the bucket through a grant or an access key. If so, quotas are null and usage is 0.
     usage_hidden: bool = bucket.usage.is_none();
+    /// In a listing that hides the usage, the bytes that the quotas let the caller add where they may write. Null
+    /// without a quota, without the right `write`, and in all other replies.
+    #[schema(required)]
+    room_bytes: Option<u64> = bucket.room.and_then(|room| room.max);
+    /// Whether `room_bytes` is known, so that null means no quota.
+    #[serde(skip)]
+    is_room_known: bool = bucket.room.is_some();
     /// The number of clusters that store each file.
     clusters: u32 = clusters.unwrap_or(1), from clusters;
     /// When uploads are acknowledged: `sync` or `async`.

@@ -9,10 +9,13 @@ use utoipa::ToSchema;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct SpaceStatus {
-    /// The size of the new files that fit now, with two replicas.
+    /// The size of the new files that fit now, with two replicas. For non-administrators, at most what their
+    /// quota leaves.
     pub room_bytes: u64,
-    /// The room that the disks would have without any chunk.
+    /// The room that the disks would have without any chunk, or the quota that limits the room.
     pub capacity_bytes: u64,
+    /// Whether the caller's quota limits the room, or for an access key, a quota at its path.
+    pub limited_by_quota: bool,
     /// The disk with the least free space. Null for non-administrators.
     pub limit: Option<LimitingDisk>,
     /// The sum of the following parts, minus `saved_bytes`. For non-administrators, only the content of their buckets.
@@ -84,6 +87,7 @@ impl From<wire::SpaceStatus> for SpaceStatus {
         Self {
             room_bytes: wire.room_bytes,
             capacity_bytes: wire.capacity_bytes,
+            limited_by_quota: wire.is_quota,
             limit,
             used_bytes: wire.used_bytes,
             file_bytes: wire.file_bytes,

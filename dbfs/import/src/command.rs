@@ -124,7 +124,8 @@ async fn import(context: &Context, session: &Arc<Session>, settings: settings::P
     removal::apply(context, session).await?;
     context.console.note(NOT_CHECKED);
     if session.options.dry_run {
-        if let Err(reason) = session.limits.check_quota(session.report.counts().bytes) {
+        let counts = session.report.counts();
+        if let Some(reason) = session.limits.find_shortage(&session.client, &session.mapping, counts).await? {
             session.report.omit_setting("quota", &reason);
         }
         return Ok(());

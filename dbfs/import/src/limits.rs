@@ -12,6 +12,7 @@ use proto::objects::{ATTRIBUTES_BYTES_MAX, KEY_BYTES_MAX, path_of_key};
 use s3_client::source::Listed;
 
 use super::mapping::Mapping;
+use super::report::Counts;
 use super::settings::Plan;
 
 #[derive(Default)]
@@ -78,9 +79,20 @@ impl Limits {
         Ok(())
     }
 
-    pub(super) fn check_quota(&self, bytes: u64) -> Result<(), String> {
-        let Some(free) = self.free_bytes.filter(|free| bytes > *free) else { return Ok(()) };
-        Err(format!("the import needs {}, but only {} are left", ByteCount::new(bytes), ByteCount::new(free)))
+    /// Says which quota has no room for the versions that a dry run has counted.
+    pub(super) async fn find_shortage(
+        &self,
+        client: &Client,
+        mapping: &Mapping,
+        counts: Counts,
+    ) -> Result<Option<String>, Failure> {
+        match client.quotas().check_room(&mapping.path, counts.current_bytes, counts.current_files).await {
+            Err(error) if error.error_code() == ErrorCode::Quota => return Ok(Some(Failure::from(error).message)),
+            checked => checked?,
+        }
+        let needed = ByteCount::new(counts.bytes);
+        let free = self.free_bytes.filter(|free| counts.bytes > *free).map(ByteCount::new);
+        Ok(free.map(|free| format!("the import needs {needed}, but only {free} are left")))
     }
 }
 

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use cli::Remote;
 use cli::output::failure::Failure;
 use client::snapshots::check_writable;
+use common::path::RemotePath;
 use proto::objects::key_of_path;
 use proto::objects::v1::ListObjectsRequest;
 
@@ -18,6 +19,8 @@ pub(super) struct Mapping {
     pub(super) source_prefix: String,
     pub(super) bucket: String,
     pub(super) prefix: String,
+    /// The directory that `bucket` and `prefix` name.
+    pub(super) path: RemotePath,
 }
 
 impl Mapping {
@@ -43,6 +46,7 @@ impl Mapping {
             source_prefix: as_directory(source_prefix),
             bucket: path.bucket().ok_or_else(invalid)?.to_owned(),
             prefix: as_directory(&key_of_path(&path)),
+            path,
         })
     }
 

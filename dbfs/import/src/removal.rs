@@ -52,6 +52,7 @@ pub(super) fn add(session: &Session, stored: Stored) -> Result<(), Failure> {
             version_id: stored.version_id,
             delete_marker: stored.is_delete_marker,
             size: stored.size,
+            is_latest: false,
         },
         version: stored.version,
         has_lock: stored.lock != Lock::default(),

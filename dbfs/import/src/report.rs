@@ -24,6 +24,9 @@ pub(super) struct Subject {
     pub(super) version_id: Option<String>,
     pub(super) delete_marker: bool,
     pub(super) size: u64,
+    /// Whether the source lists it as the current version of its key.
+    #[serde(skip)]
+    pub(super) is_latest: bool,
 }
 
 #[derive(Debug)]
@@ -42,6 +45,11 @@ pub(super) enum Outcome {
 pub(super) struct Counts {
     versions: u64,
     pub(super) bytes: u64,
+    /// The part of `bytes` in current versions, which alone count against the quota of a directory.
+    #[serde(skip)]
+    pub(super) current_bytes: u64,
+    #[serde(skip)]
+    pub(super) current_files: u64,
     delete_markers: u64,
     unverified: u64,
     pub(super) updated: u64,
@@ -63,6 +71,10 @@ impl Counts {
             Outcome::Copied | Outcome::Unverified(_) => {
                 self.versions += 1;
                 self.bytes = self.bytes.saturating_add(subject.size);
+                if subject.is_latest && !subject.key.ends_with('/') {
+                    self.current_bytes = self.current_bytes.saturating_add(subject.size);
+                    self.current_files += 1;
+                }
                 self.unverified += u64::from(matches!(outcome, Outcome::Unverified(_)));
             }
             Outcome::Updated => self.updated += 1,

@@ -105,6 +105,7 @@ impl Session {
             version_id: listed.version_id.clone(),
             delete_marker: listed.is_delete_marker,
             size: listed.size,
+            is_latest: listed.is_latest,
         }
     }
 }

@@ -153,7 +153,7 @@ fn check(config: BucketConfig) -> Result<BucketConfig, Problem> {
 #[utoipa::path(get, path = "/api/v1/buckets", tag = "buckets",
     responses((status = OK, description = "The buckets", body = Page<BucketDetails>)))]
 pub(super) async fn list_buckets(caller: Caller) -> Result<Json<Page<BucketDetails>>, Problem> {
-    Ok(Json(Page::new(caller.buckets().list().await?, None)))
+    Ok(Json(Page::new(caller.buckets().list_with_room().await?, None)))
 }
 
 /// Creates a bucket.

@@ -10,6 +10,7 @@ use super::{apply, read, room};
 use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::LoginSession;
+use crate::core::directory_quota::Amount;
 use crate::model::apply_context::ApplyContext;
 use crate::model::delegations::queries::{Extent, check_read};
 
@@ -56,11 +57,12 @@ pub(crate) async fn room(call: Call, request: wire::GetRoomRequest) -> Result<wi
     let session = LoginSession::authenticate(&call).await?;
     let context = &call.context;
     let path = convert::parse_path(&request.path)?;
+    let added = Amount { bytes: request.added_bytes, files: request.added_files };
     // Only the leader has the reports of the clusters.
     context.require_leader()?;
     let now = context.now();
     let inquire = move |tables: &Connection| {
-        Ok(room::inquire(ApplyContext::new(tables, now, u64::MAX), session.caller(tables)?, &path)?)
+        room::inquire(ApplyContext::new(tables, now, u64::MAX), session.caller(tables)?, &path, added)
     };
     let Some(inquiry) = call.read(inquire).await? else { return Ok(wire::Room::default()) };
     let disks = context.room(&inquiry.clusters, inquiry.redundancy);

@@ -3,22 +3,23 @@
 //! Invariant (P9): the reply is the same for a path where the caller may not write, and for a bucket that does not
 //! exist. A link gets no figure. Only administrators learn the exact room on the disks.
 
+use common::ids::UserId;
 use common::path::RemotePath;
 use proto::buckets::v1 as wire;
 use proto::buckets::v1::room_limit::Holder as WireHolder;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
+use crate::core::directory_quota::Amount;
 use crate::core::headroom::{Headroom, Holder, Unit};
 use crate::core::permission::Caller;
-use crate::core::quota::Scope;
 use crate::core::room::{Redundancy, Room};
 use crate::model::access::{rules, user};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::{self, Bucket};
-use crate::model::buckets::usage;
 use crate::model::clusters::allowed::AllowedClusters;
 use crate::model::clusters::policy;
+use crate::model::error::ApplyError;
 use crate::model::mounts::registration::is_share_link;
 use crate::model::quotas::room;
 use crate::model::trash::purger::Demand;
@@ -46,7 +47,13 @@ impl Inquiry {
 }
 
 /// `None` if `caller` may not write at `path`, or is a link. At `/`, an access key gets the room at its own path.
-pub(super) fn inquire(at: ApplyContext<'_>, caller: Caller, path: &RemotePath) -> rusqlite::Result<Option<Inquiry>> {
+/// Errors: a quota at a path in a bucket has no room for `added`.
+pub(super) fn inquire(
+    at: ApplyContext<'_>,
+    caller: Caller,
+    path: &RemotePath,
+    added: Amount,
+) -> Result<Option<Inquiry>, ApplyError> {
     let tables = at.tables;
     let (scope, key_rights) = rules::key_scope(tables, caller)?;
     if !key_rights.contains(Rights::WRITE) || is_share_link(tables, caller)? {
@@ -55,41 +62,23 @@ pub(super) fn inquire(at: ApplyContext<'_>, caller: Caller, path: &RemotePath) -
     let is_exact = caller.admin && caller.key.is_none();
     let path = if path.is_root() { &scope } else { path };
     if path.is_root() {
-        let quotas =
-            wire::Room { writable: true, bytes: of_account(tables, caller, key_rights)?, ..Default::default() };
-        return Ok(Some(Inquiry {
-            quotas,
-            clusters: AllowedClusters::default(),
-            redundancy: Redundancy::DEFAULT,
-            is_exact,
-        }));
+        let bytes = room::of_caller(at, caller)?.map(|it| describe_account(tables, caller.id, &it)).transpose()?;
+        let quotas = wire::Room { writable: true, bytes, ..Default::default() };
+        let clusters = AllowedClusters::default();
+        return Ok(Some(Inquiry { quotas, clusters, redundancy: Redundancy::DEFAULT, is_exact }));
     }
     let (bucket, rules) = rules::rules(tables, caller, path)?;
     let Some(bucket) = bucket.filter(|_| rules.rights(caller).contains(Rights::WRITE)) else { return Ok(None) };
     let room = room::at_path(at, caller, path, Demand::of_inquiry(0))?;
+    if let Some(short) = room.bytes.iter().chain(&room.files).find(|it| added.of(it.unit) > it.left) {
+        return Err(short.refuse(added.of(short.unit)).into());
+    }
     let describe = |headroom: Option<Headroom>| headroom.map(|it| describe(tables, &bucket, path, &it)).transpose();
     Ok(Some(Inquiry {
         quotas: wire::Room { writable: true, bytes: describe(room.bytes)?, files: describe(room.files)?, disks: None },
         clusters: AllowedClusters::of(tables, bucket.id)?,
         redundancy: Redundancy { copies: bucket.copies, clusters: policy::of(tables, bucket.id)?.clusters },
         is_exact,
-    }))
-}
-
-/// The room that the caller's own quota leaves in all of her buckets.
-fn of_account(tables: &Connection, caller: Caller, key_rights: Rights) -> rusqlite::Result<Option<wire::RoomLimit>> {
-    let Some(user) = user::by_id(tables, caller.id)?.filter(|it| it.quota_bytes.is_some()) else { return Ok(None) };
-    let mut quota = user.quota(u64::MAX);
-    if key_rights.contains(Rights::DELETE) {
-        quota = quota.with_usage(Scope::Owner, usage::of_owner(tables, user.id)?);
-    }
-    let sees_usage = key_rights.contains(Rights::LIST);
-    Ok(quota.room().map(|room| wire::RoomLimit {
-        holder: WireHolder::Owner.into(),
-        name: user.name,
-        room,
-        limit: quota.limit().filter(|_| sees_usage),
-        used: sees_usage.then_some(user.used_bytes),
     }))
 }
 
@@ -114,12 +103,19 @@ fn describe(
             };
             (WireHolder::Bucket, name.clone(), used)
         }
-        Holder::Owner | Holder::User(_) => {
-            let owner = user::by_id(tables, bucket.owner)?;
-            let used = owner.as_ref().map(|it| it.used_bytes);
-            (WireHolder::Owner, owner.map(|it| it.name).unwrap_or_default(), used)
-        }
+        Holder::Owner | Holder::User(_) => return describe_account(tables, bucket.owner, headroom),
     };
+    Ok(to_wire(holder, name, headroom, used))
+}
+
+/// Like [`describe`], for the quota of the user `id`.
+fn describe_account(tables: &Connection, id: UserId, headroom: &Headroom) -> rusqlite::Result<wire::RoomLimit> {
+    let user = user::by_id(tables, id)?;
+    let used = user.as_ref().map(|it| it.used_bytes);
+    Ok(to_wire(WireHolder::Owner, user.map(|it| it.name).unwrap_or_default(), headroom, used))
+}
+
+fn to_wire(holder: WireHolder, name: String, headroom: &Headroom, used: Option<u64>) -> wire::RoomLimit {
     let Headroom { left, limit, .. } = *headroom;
-    Ok(wire::RoomLimit { holder: holder.into(), name, room: left, limit, used: limit.and(used) })
+    wire::RoomLimit { holder: holder.into(), name, room: left, limit, used: limit.and(used) }
 }

@@ -10,12 +10,15 @@ use rusqlite::Connection;
 
 use crate::context::Context;
 use crate::context::login_session::LoginSession;
+use crate::core::headroom::Headroom;
 use crate::core::permission::{Action, Caller, check};
 use crate::core::quota::Usage;
 use crate::core::room::{self, Redundancy, Room};
 use crate::model::access::rules;
+use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::{bucket, owner, usage};
 use crate::model::clusters::allowed::AllowedClusters;
+use crate::model::quotas;
 
 /// The part of the view that comes from the tables.
 pub(crate) struct Rows {
@@ -24,23 +27,27 @@ pub(crate) struct Rows {
     database_bytes: Option<u64>,
     /// Only for administrators.
     largest_trash: Vec<BucketTrash>,
+    /// The room that the caller's quota leaves. Never for administrators.
+    quota: Option<Headroom>,
 }
 
 impl Rows {
     /// Returns `None` if `caller` may not write.
-    pub(crate) fn read(tables: &Connection, caller: Caller) -> rusqlite::Result<Option<Self>> {
+    pub(crate) fn read(at: ApplyContext<'_>, caller: Caller) -> rusqlite::Result<Option<Self>> {
+        let tables = at.tables;
         if check(caller, Action::Administer("see the usage of other users")).is_ok() {
             return Ok(Some(Self { largest_trash: usage::largest_trash(tables)?, ..Self::of_installation(tables)? }));
         }
         // A caller with an access key sees no usage.
         let own = if caller.controls(caller.id) { usage::total(tables, Some(caller.id))? } else { Usage::default() };
         let may_write = rules::key_scope(tables, caller)?.1.contains(Rights::WRITE);
-        Ok(may_write.then_some(Self { usage: own, database_bytes: None, largest_trash: Vec::new() }))
+        let quota = quotas::room::of_caller(at, caller)?;
+        Ok(may_write.then_some(Self { usage: own, database_bytes: None, largest_trash: Vec::new(), quota }))
     }
 
     pub(crate) fn of_installation(tables: &Connection) -> rusqlite::Result<Self> {
         let usage = usage::total(tables, None)?;
-        Ok(Self { usage, database_bytes: Some(row::database_bytes(tables)?), largest_trash: Vec::new() })
+        Ok(Self { usage, database_bytes: Some(row::database_bytes(tables)?), largest_trash: Vec::new(), quota: None })
     }
 
     pub(crate) fn status(self, context: &Context) -> Option<SpaceStatus> {
@@ -54,9 +61,11 @@ impl Rows {
         let Usage { files, history, parts, snapshots, trash, .. } = self.usage;
         let content = [files, history, parts, snapshots, trash].into_iter().fold(0, u64::saturating_add);
         let room = if self.database_bytes.is_some() { room } else { room.coarse() };
+        let quota = self.quota.as_ref().filter(|quota| quota.left < room.now);
         let own = SpaceStatus {
-            room_bytes: room.now,
-            capacity_bytes: room.capacity,
+            room_bytes: quota.map_or(room.now, |quota| quota.left),
+            capacity_bytes: quota.and_then(|quota| quota.limit).unwrap_or(u64::MAX).min(room.capacity),
+            is_quota: quota.is_some(),
             used_bytes: content,
             file_bytes: files,
             history_bytes: history,

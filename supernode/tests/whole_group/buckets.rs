@@ -11,7 +11,7 @@ async fn configure(client: &Client, request: wire::ConfigureBucketRequest) -> Ou
 }
 
 async fn list(client: &Client, name: Option<&str>) -> Vec<wire::Bucket> {
-    let request = wire::ListBucketConfigsRequest { name: name.map(str::to_owned), page_token: String::new() };
+    let request = wire::ListBucketConfigsRequest { name: name.map(str::to_owned), ..Default::default() };
     opened(client.buckets.clone().list_bucket_configs(client.request(request)).await).unwrap().buckets
 }
 

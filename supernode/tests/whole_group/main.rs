@@ -22,6 +22,7 @@ mod purposes;
 mod replay;
 mod requests;
 mod retries;
+mod room;
 mod sites;
 mod sso;
 mod stores;

@@ -16,6 +16,7 @@ mod near;
 mod outage;
 mod patched;
 mod publishing;
+mod quotas;
 mod resumable;
 mod role;
 mod routes;

@@ -146,7 +146,10 @@ pub(crate) async fn call(world: &World, caller: &Caller, to: Channel, method: &s
                 let request = buckets::ListPathQuotasRequest { path: "/".to_owned(), ..Default::default() };
                 return ask!(BucketsClient.list_path_quotas(request));
             }
-            "GetRoom" => return ask!(BucketsClient.get_room(buckets::GetRoomRequest { path: "/owner".to_owned() })),
+            "GetRoom" => {
+                let request = buckets::GetRoomRequest { path: "/owner".to_owned(), ..Default::default() };
+                return ask!(BucketsClient.get_room(request));
+            }
             "SetPathQuota" | "SetPathQuota for a bucket" => {
                 // The first path is a file, and the second request changes no limit.
                 let path = if method == "SetPathQuota" { "/owner/file" } else { "/owner" }.to_owned();

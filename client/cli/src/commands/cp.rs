@@ -70,11 +70,9 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let (client, plan) = planned.map_err(|failure| hint_at_local_paths(failure, &args.paths))?;
     plan.forecast.announce(console, args.dry_run);
     if args.dry_run {
-        return plan
-            .transfers()
-            .chain(plan.server_side_copies())
-            .chain(plan.colliding())
-            .try_for_each(|item| print_planned(console, &item?));
+        let mut items = plan.transfers().chain(plan.server_side_copies()).chain(plan.colliding());
+        items.try_for_each(|item| print_planned(console, &item?))?;
+        return plan.check_room(&client).await;
     }
     let mut options = CopyOptions::default();
     (options.version, options.shutdown) = (args.version.map(VersionId::new), context.shutdown.clone());

@@ -6,9 +6,11 @@ use std::num::ParseIntError;
 use std::str::FromStr;
 
 use client::buckets::Limit;
-use client::quotas::{PathQuota, QuotaChange};
+use client::quotas::{PathQuota, QuotaChange, RoomHolder, RoomLimit};
 use common::path::RemotePath;
 use common::units::{ByteCount, ParseByteCountError, number_or_text};
+use proto::buckets::v1 as wire;
+use serde::Serialize;
 
 use crate::context::Context;
 use crate::output::failure::Failure;
@@ -32,7 +34,8 @@ pub enum Verb {
     /// Lists quotas with their usage. Of a directory that you may not list, it shows only the room
     #[command(visible_alias = "ls")]
     List {
-        /// List only the quotas that apply to this path, and those below it
+        /// List only the quotas that apply to this path, and those below it. Adds the quota of the bucket's owner if
+        /// that leaves the least room
         path: Option<String>,
     },
 }
@@ -99,14 +102,44 @@ async fn list(context: &Context, remote: Option<Remote>) -> Result<(), Failure> 
     let client = context.connection(remote.as_ref().and_then(|remote| remote.profile.as_deref())).await?.client;
     let path = remote.map_or_else(RemotePath::root, |remote| remote.path);
     let quotas = client.quotas().list(&path).all().await.map_err(|error| Failure::from(error).at(path.as_str()))?;
+    let mut rows = Vec::from_iter(quotas.into_iter().map(|quota| Row { quota, owner: None }));
+    if !path.is_root() {
+        let limit = client.quotas().room(&path).await?.quota.filter(|limit| limit.holder == RoomHolder::Owner);
+        rows.extend(limit.map(Row::of_owner));
+    }
     let console = &context.console;
-    let row = |quota: &PathQuota| {
+    let cells = |Row { quota, owner }: &Row| {
         let bytes =
             format_cells(quota.used_bytes, quota.limit_bytes, quota.room_bytes, |it| ByteCount::new(it).to_string());
         let files = format_cells(quota.used_files, quota.limit_files, quota.room_files, |it| it.to_string());
-        [console.name_out(&quota.path)].into_iter().chain(bytes).chain(files).collect()
+        let name = owner.as_ref().map_or_else(|| quota.path.clone(), |owner| format!("owner:{owner}"));
+        [console.name_out(&name)].into_iter().chain(bytes).chain(files).collect()
     };
-    console.list(&["PATH", "USED", "LIMIT", "ROOM", "FILES", "FILE LIMIT", "FILE ROOM"], &quotas, row)
+    console.list(&["PATH", "USED", "LIMIT", "ROOM", "FILES", "FILE LIMIT", "FILE ROOM"], &rows, cells)
+}
+
+/// The quota of a directory, of a bucket, or of the bucket's owner.
+#[derive(Serialize)]
+struct Row {
+    #[serde(flatten)]
+    quota: PathQuota,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner: Option<String>,
+}
+
+impl Row {
+    /// An owner's quota covers several buckets, so its path is `/`.
+    fn of_owner(limit: RoomLimit) -> Self {
+        let quota = wire::PathQuota {
+            path: "/".to_owned(),
+            usage_hidden: limit.used.is_none(),
+            limit_bytes: limit.limit,
+            used_bytes: limit.used,
+            room_bytes: Some(limit.room),
+            ..Default::default()
+        };
+        Self { quota: quota.into(), owner: limit.name }
+    }
 }
 
 /// A hidden figure is `-`.

@@ -154,7 +154,11 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     context
         .console
         .item(&WithExtra { extra: json!({ "summary": true }), object: &summary }, || summary.text(direction))?;
-    parts.finish(None)
+    parts.finish(None)?;
+    if args.dry_run && args.up {
+        Box::pin(plan::check_room(client, &roots, &phases)).await?;
+    }
+    Ok(())
 }
 
 async fn run_phases(

@@ -4,6 +4,7 @@
 //! interrupted, `send.rs` first looks up the outcome of that upload and resumes it, to avoid sending data twice.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 
 use common::ids::VersionId;
 use common::path::RemotePath;
@@ -27,6 +28,7 @@ use crate::transfer::destination;
 use crate::transfer::directory_order::{DirectoryOrder, Turn};
 use crate::transfer::directory_times::DirectoryTimes;
 use crate::transfer::forecast::Replaced;
+use crate::transfer::growth::Growth;
 use crate::transfer::parallel::{self, Job, TransferOptions};
 use crate::transfer::remote::{Remote, sources_and_destination};
 use crate::transfer::resume::ResumeStates;
@@ -35,12 +37,16 @@ use crate::transfer::send::send_one;
 use crate::transfer::stdin::{Stdin, StdinOptions};
 use crate::transfer::symlink;
 use crate::transfer::sync::fingerprints::Fingerprints;
-use crate::transfer::upload_plan::{UploadPlan, Work, check_sources};
+use crate::transfer::upload_plan::{Item, UploadPlan, Work, check_sources};
 use crate::transfer::walk::Links;
 use client::access::Rights;
+use client::names::Entry;
 use client::replication::ClusterAck;
 use client::upload::{Condition, UploadDetails, UploadOptions};
 use client::{Client, Progress};
+
+/// The number of targets that a dry run looks up in parallel.
+const LOOKUPS_AT_ONCE: usize = 64;
 
 /// Uploads files, directories (-r) or stdin (-).
 #[derive(Clone, Debug, clap::Args)]
@@ -130,7 +136,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
         replaced.forecast.announce(&context.console, args.transfer.dry_run);
     }
     if args.transfer.dry_run {
-        let printing = Box::pin(print_plan(context, plan));
+        let printing = Box::pin(print_plan(context, &connection.client, plan, &to.path, may_stat));
         return context.shutdown.guard(printing).await.unwrap_or_else(|| Err(Failure::interrupted()));
     }
     let stdin =
@@ -299,11 +305,30 @@ fn print_skipped(context: &Context, left_out: SkippedCounts) {
     }
 }
 
-async fn print_plan(context: &Context, plan: UploadPlan) -> Result<(), Failure> {
+/// Prints the plan, and then fails if the quotas at `destination` have no room for it.
+async fn print_plan(
+    context: &Context,
+    client: &Client,
+    plan: UploadPlan,
+    destination: &RemotePath,
+    may_stat: bool,
+) -> Result<(), Failure> {
     let console = &context.console;
     let mut parts = BatchResult::new(context, "planned");
-    let mut jobs = plan.jobs;
-    while let Some(job) = jobs.try_next().await? {
+    // The replaced files matter only if the upload does not fit beside them.
+    let is_tight = plan.may_exceed_quota(client, destination).await?;
+    let find_replaced = |job: Job<Work>| async move {
+        let there = match &job.work {
+            Work::File(Item { to, .. }) | Work::Link { to, .. } if is_tight && may_stat => {
+                destination::find(client, to).await.ok().flatten()
+            }
+            _ => None,
+        };
+        Ok::<_, Failure>((job, there.filter(Entry::is_file).map(|entry| entry.size().get())))
+    };
+    let mut jobs = pin!(plan.jobs.map_ok(find_replaced).try_buffered(LOOKUPS_AT_ONCE));
+    let mut growth = Growth::default();
+    while let Some((job, replaced_bytes)) = jobs.try_next().await? {
         let (source, to) = match job.work {
             Work::File(item) => (item.source(), item.to),
             Work::Link { local, to, .. } => (local.display().to_string(), to),
@@ -313,6 +338,10 @@ async fn print_plan(context: &Context, plan: UploadPlan) -> Result<(), Failure> 
                 continue;
             }
         };
+        growth.add_file(job.size.unwrap_or(0));
+        if let Some(bytes) = replaced_bytes {
+            growth.free_file(bytes);
+        }
         let planned = json!({ "source": source, "path": to.as_str(), "size": job.size, "dry_run": true });
         console.item(&planned, || {
             let size = job.size.map_or_else(|| "?".to_owned(), |size| ByteCount::new(size).to_string());
@@ -321,7 +350,11 @@ async fn print_plan(context: &Context, plan: UploadPlan) -> Result<(), Failure> 
         parts.record_done(&job.name);
     }
     print_skipped(context, plan.walking.await?);
-    parts.finish(None)
+    parts.finish(None)?;
+    if is_tight {
+        growth.check(client, destination).await?;
+    }
+    Ok(())
 }
 
 fn print_receipt(context: &Context, source: &str, details: &UploadDetails, several: bool) -> Result<(), Failure> {

@@ -360,8 +360,9 @@ codes! {
         write it again";
     Output, Other, "The command cannot write to stdout.", "";
     OutputClosed, Ok, "The process that reads the output, such as `head`, exited first. The command exits silently.", "";
-    OverReservation, Full, "The upload sent more bytes than the quota allowed when it began. \
-        Nothing was stored.", "`dbfs quota list PATH` shows the limits; free space, then upload the file again";
+    OverReservation, Full, "The upload sent more bytes than the quota allowed when it began, but there is room for \
+        them by now, or the supernodes could not name the limit. Nothing was stored.",
+        "`dbfs quota list PATH` shows the limits; free space, then upload the file again";
     PageToken, Usage, "The page token does not belong to this listing.", "start the listing again";
     Panic, Other, "A server or this command panicked. This is always a bug.", "report it with the message and the log of the server";
     Part, Usage, "A part that the request names was not uploaded, was replaced, or is out of order.",

@@ -22,6 +22,7 @@ use crate::transfer::batch::BatchResult;
 use crate::transfer::directory_order::{DirectoryOrder, Turn};
 use crate::transfer::directory_times::DirectoryTimes;
 use crate::transfer::forecast::Forecast;
+use crate::transfer::growth::Growth;
 use crate::transfer::parallel::{self, Job, TransferTotals};
 use crate::transfer::spool::{Spool, SpoolStorage};
 use crate::transfer::{destination, rights};
@@ -83,6 +84,9 @@ struct Record {
     /// Whether a directory is copied into an existing one.
     #[prost(bool, tag = "7")]
     merges: bool,
+    /// The size of the file at the target, unless it equals the source.
+    #[prost(uint64, optional, tag = "8")]
+    existing_bytes: Option<u64>,
 }
 
 impl Record {
@@ -107,6 +111,9 @@ pub(crate) struct CopyPlan {
     order: DirectoryOrder,
     /// The fate of the replaced files.
     pub(crate) forecast: Forecast,
+    growth: Growth,
+    /// The path whose quotas all targets count against.
+    destination: RemotePath,
 }
 
 impl CopyPlan {
@@ -135,6 +142,8 @@ impl CopyPlan {
             directories: Spool::new(place),
             order: DirectoryOrder::default(),
             forecast: Forecast::default(),
+            growth: Growth::default(),
+            destination: destination.clone(),
         };
         let checks = futures::stream::iter(listed.reader()).map(|record| compare(client, record, existing));
         let mut checked = pin!(checks.buffered(FILES_AT_ONCE));
@@ -145,6 +154,12 @@ impl CopyPlan {
             if item.source.is_file() && item.same.is_none() {
                 let bytes = written.written_bytes.saturating_add(item.source.size().get());
                 written = Removal::by_writing(written.written_files + 1, bytes);
+                if !item.is_marker() {
+                    plan.growth.add_file(item.source.size().get());
+                }
+            }
+            if let Some(bytes) = record.existing_bytes {
+                plan.growth.free_file(bytes);
             }
             if record.replaces {
                 first_replaced.get_or_insert(item.to.clone());
@@ -156,6 +171,11 @@ impl CopyPlan {
             plan.forecast = Forecast::of(client, &path, written).await?;
         }
         Ok(plan)
+    }
+
+    /// For a dry run. Errors: `E_QUOTA`.
+    pub(crate) async fn check_room(&self, client: &Client) -> Result<(), Failure> {
+        self.growth.check(client, &self.destination).await
     }
 
     fn add(&self, record: &Record, item: Item) -> Result<(), Failure> {
@@ -343,7 +363,10 @@ async fn compare(
             let failure = Failure::of(ErrorCode::Exists, format!("{to} already exists"));
             Err(failure.hint("use --replace to replace it").at(to.as_str()))
         }
-        (true, true) => Ok(Record { replaces: existing == OverwritePolicy::Replace, ..record }),
+        (true, true) => {
+            let existing_bytes = Some(there.size().get());
+            Ok(Record { replaces: existing == OverwritePolicy::Replace, existing_bytes, ..record })
+        }
         (false, false) => Ok(Record { merges: true, ..record }),
     }
 }

@@ -13,6 +13,7 @@ pub(crate) mod enclosing;
 pub(crate) mod filter;
 pub(crate) mod forecast;
 pub(crate) mod glob;
+pub(crate) mod growth;
 pub(crate) mod local_target;
 pub(crate) mod name_collisions;
 pub(crate) mod parallel;

@@ -13,6 +13,7 @@ use common::path::RemotePath;
 use futures::future::{BoxFuture, Shared};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
+use proto::error::ErrorCode;
 use tokio::task::JoinHandle;
 
 use crate::context::Context;
@@ -261,6 +262,26 @@ impl UploadPlan {
         };
         let walking = join_walk(tokio::task::spawn_blocking(walking)).boxed().shared();
         Self { is_several, expected, jobs: jobs.boxed(), walking, only_tree, only_target }
+    }
+
+    /// Whether the quotas at `destination` lack the room for all files, if none replaces another. Waits for the walk.
+    pub(crate) fn may_exceed_quota<'a>(
+        &self,
+        client: &'a Client,
+        destination: &'a RemotePath,
+    ) -> impl Future<Output = Result<bool, Failure>> + use<'a> {
+        let expected = Arc::clone(&self.expected);
+        let walking = self.walking.clone();
+        async move {
+            if walking.await.is_err() {
+                return Ok(false);
+            }
+            match client.quotas().check_room(destination, expected.bytes().unwrap_or(0), expected.files()).await {
+                Ok(()) => Ok(false),
+                Err(error) if error.error_code() == ErrorCode::Quota => Ok(true),
+                Err(error) => Err(error.into()),
+            }
+        }
     }
 
     /// The fate of the files that the upload to `destination` replaces. Waits for the walk only if the fate depends on

@@ -26,7 +26,7 @@ impl wire::buckets_server::Buckets for Buckets {
         &self,
         request: Request<wire::ListBucketConfigsRequest>,
     ) -> Answer<wire::ListBucketConfigsReply> {
-        let wire::ListBucketConfigsRequest { name, page_token } = request.into_inner();
+        let wire::ListBucketConfigsRequest { name, page_token, .. } = request.into_inner();
         let list = |state: &mut State| {
             let position: usize = page_token.parse().unwrap_or(0);
             let wanted = state.accounts.iter().filter(|it| name.as_ref().is_none_or(|name| *name == it.user.name));

@@ -23,7 +23,8 @@ const ALL: [(&str, &str); 4] = [("policy", POLICY), ("lifecycle", LIFECYCLE), ("
 
 pub(super) fn mapping(source_prefix: &str, prefix: &str) -> Mapping {
     let [source_bucket, source_prefix, bucket, prefix] = ["old", source_prefix, "new", prefix].map(str::to_owned);
-    Mapping { source_bucket, source_prefix, bucket, prefix }
+    let path = format!("/{bucket}/{prefix}").trim_end_matches('/').parse().unwrap();
+    Mapping { source_bucket, source_prefix, bucket, prefix, path }
 }
 
 fn translate(documents: &[(&'static str, &str)], mapping: &Mapping) -> Wanted {

@@ -2,11 +2,14 @@
 
 use proto::buckets::v1 as wire;
 use proto::error::RpcError;
+use rusqlite::Connection;
 
 use crate::context::call::Call;
 use crate::context::login_session::LoginSession;
 use crate::core::page;
+use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::config;
+use crate::model::quotas::room;
 
 const PAGE_BUCKETS_MAX: u32 = 1000;
 
@@ -20,8 +23,18 @@ pub(crate) async fn handle(
         return Ok(wire::ListBucketConfigsReply { buckets: Vec::from_iter(found), next_page_token: String::new() });
     }
     let after = page::position(&request.page_token)?.unwrap_or_default();
-    let buckets =
-        call.scan(move |tables| config::list(tables, session.caller(tables)?, &after, PAGE_BUCKETS_MAX)).await?;
+    let with_room = request.with_room;
+    let now = call.context.now();
+    let list = move |tables: &Connection| {
+        let caller = session.caller(tables)?;
+        let mut buckets = config::list(tables, caller, &after, PAGE_BUCKETS_MAX)?;
+        for bucket in buckets.iter_mut().filter(|bucket| with_room && bucket.usage.is_none()) {
+            let room = room::in_bucket(ApplyContext::new(tables, now, u64::MAX), caller, &bucket.name)?;
+            bucket.room = room.map(|room| wire::Limit { max: room.bytes.map(|it| it.left) });
+        }
+        Ok(buckets)
+    };
+    let buckets = call.scan(list).await?;
     let last = buckets.get(PAGE_BUCKETS_MAX as usize - 1);
     let next_page_token = last.map(|last| page::token(&last.name)).unwrap_or_default();
     Ok(wire::ListBucketConfigsReply { buckets, next_page_token })

@@ -58,5 +58,5 @@ pub(crate) fn read(tables: &Connection, caller: Caller, bucket: &Bucket) -> Resu
     let mut config = catalog::report(tables, bucket, owner.name, details)?;
     config.quota_bytes = config.quota_bytes.filter(|_| usage.is_some());
     let snapshot_count = visible::visible(tables, caller, bucket)?.len() as u32;
-    Ok(wire::Bucket { name: bucket.name.clone(), config: Some(config), usage, snapshot_count })
+    Ok(wire::Bucket { name: bucket.name.clone(), config: Some(config), usage, snapshot_count, room: None })
 }

@@ -14,10 +14,16 @@ use crate::core::quota::{Quota, Scope};
 use crate::model::access::{rules, user};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::{self, Bucket};
+use crate::model::buckets::usage;
+use crate::model::error::ApplyError;
+use crate::model::fields::parse_path;
 use crate::model::mounts::registration::is_share_link;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::quotas::table;
 use crate::model::trash::purger::{self, Demand, Purger};
+
+/// The most paths that [`in_bucket`] compares (P10).
+const GRANTED_PATHS_MAX: usize = 8;
 
 /// The tightest limits at a path. `None` means no limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,6 +54,38 @@ pub(crate) fn at_path(
     };
     let bytes = tightest(Unit::Bytes)?.into_iter().chain(viewer.of_bucket(quota)?).min_by_key(|it| it.left);
     Ok(PathRoom { bytes, files: tightest(Unit::Files)? })
+}
+
+/// The bytes that `caller` can add if she names no path. Her own quota limits them, or for an access key with a path,
+/// the quotas there.
+pub(crate) fn of_caller(at: ApplyContext<'_>, caller: Caller) -> rusqlite::Result<Option<Headroom>> {
+    let tables = at.tables;
+    let (scope, rights) = rules::key_scope(tables, caller)?;
+    if !scope.is_root() {
+        return Ok(at_path(at, caller, &scope, Demand::of_inquiry(0))?.bytes);
+    }
+    let Some(user) = user::by_id(tables, caller.id)?.filter(|it| it.quota_bytes.is_some()) else { return Ok(None) };
+    let mut quota = user.quota(u64::MAX);
+    if rights.contains(Rights::DELETE) {
+        quota = quota.with_usage(Scope::Owner, usage::of_owner(tables, user.id)?);
+    }
+    let limit = quota.limit().filter(|_| rights.contains(Rights::LIST));
+    Ok(quota.room().map(|left| Headroom { holder: Holder::Owner, unit: Unit::Bytes, left, limit }))
+}
+
+/// The room at that path of the bucket `name` where `caller` can add the most bytes. `None` if she may write nowhere in
+/// it, or is a link.
+pub(crate) fn in_bucket(at: ApplyContext<'_>, caller: Caller, name: &str) -> Result<Option<PathRoom>, ApplyError> {
+    if is_share_link(at.tables, caller)? {
+        return Ok(None);
+    }
+    let writable = rules::visible(at.tables, caller, &parse_path(&format!("/{name}"))?, Rights::WRITE)?;
+    let mut rooms = Vec::new();
+    for below in writable.subtrees().take(GRANTED_PATHS_MAX) {
+        let path = parse_path(format!("/{name}/{below}").trim_end_matches('/'))?;
+        rooms.push(at_path(at, caller, &path, Demand::of_inquiry(0))?);
+    }
+    Ok(rooms.into_iter().max_by_key(|room| room.bytes.as_ref().map_or(u64::MAX, |it| it.left)))
 }
 
 /// The quotas of the directories at and above `path`, innermost first. The path need not exist.

@@ -10,7 +10,7 @@ use crate::machine::fixture::{only, refusal};
 use crate::model::buckets::bucket;
 use crate::model::buckets::update::Update;
 
-const MEMBER: Rights = Rights::ALL.without(Rights::MANAGE);
+pub(super) const MEMBER: Rights = Rights::ALL.without(Rights::MANAGE);
 
 fn message(group: &mut TestGroup, user: &str, path: &str, size: usize) -> String {
     let refusal = group.run(Command::PutFile(group.put_command(user, path, &vec![1; size]))).unwrap_err();
@@ -18,7 +18,7 @@ fn message(group: &mut TestGroup, user: &str, path: &str, size: usize) -> String
     refusal.message().split(';').next().unwrap().to_owned()
 }
 
-fn upload_link(group: &mut TestGroup, path: &str) -> String {
+pub(super) fn upload_link(group: &mut TestGroup, path: &str) -> String {
     let share = log::CreateShare { upload: true, ..link(1, path) };
     let name = format!("ada:{}", share.key_id);
     ok(group.change("ada", Change::CreateShare(share)));

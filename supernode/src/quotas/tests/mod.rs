@@ -3,6 +3,7 @@
 
 mod access;
 mod lifetime;
+mod room;
 mod writes;
 
 use proto::buckets::v1::{Limit, PathQuota};

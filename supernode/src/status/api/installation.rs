@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use common::ids::{ClusterId, NodeId, VersionId};
+use common::time::ClusterTime;
 use consensus::VotePolicy;
 use proto::error::RpcError;
 use proto::names::v1 as wire;
@@ -22,6 +23,7 @@ use crate::context::memory::cluster_reports::ReportView;
 use crate::core::permission::{Action, check};
 use crate::enrollment;
 use crate::erasure::policies::Policies;
+use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket;
 use crate::model::clusters::cluster::{self, Cluster};
 use crate::model::clusters::holders::Holdings;
@@ -83,7 +85,8 @@ pub(crate) async fn handle(call: Call, _: wire::StatusRequest) -> Result<wire::S
         return Err(error);
     }
     let wall_millis = context.clock.wall().as_millis();
-    let facts = call.scan_local(move |tables| read_status_rows(tables, session, wall_millis)).await??;
+    let asked = context.now();
+    let facts = call.scan_local(move |tables| read_status_rows(tables, session, asked, wall_millis)).await??;
     let is_admin = facts.is_admin();
     let mut reports = context.reports.all(context.policy());
     let clusters = facts.clusters.iter().filter(|cluster| !cluster.retired).map(|cluster| {
@@ -199,11 +202,16 @@ async fn find_stuck_folds(context: &Context) -> Result<Vec<wire::StuckFold>, Rpc
     context.read_local(move |tables| Ok(stuck::find(tables, now)?)).await
 }
 
-fn read_status_rows(tables: &Connection, session: LoginSession, wall_millis: u64) -> Result<StatusRows, ApplyError> {
+fn read_status_rows(
+    tables: &Connection,
+    session: LoginSession,
+    now: ClusterTime,
+    wall_millis: u64,
+) -> Result<StatusRows, ApplyError> {
     let (user, caller) = session.user(tables)?;
     let clusters = cluster::all(tables)?;
     let holdings = Holdings::read(tables)?;
-    let space = view::Rows::read(tables, caller)?;
+    let space = view::Rows::read(ApplyContext::new(tables, now, u64::MAX), caller)?;
     if check(caller, Action::Administer("see the usage of other users")).is_ok() {
         return Ok(StatusRows {
             clusters,

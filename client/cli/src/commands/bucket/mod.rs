@@ -82,7 +82,7 @@ pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
 async fn list(context: &Context, client: &Client) -> Result<(), Failure> {
     let (console, root) = (&context.console, RemotePath::root());
     let mut public = PublicPaths::look_up(client, [&root]);
-    let buckets = client.buckets().list().await?;
+    let buckets = client.buckets().list_with_room().await?;
     public.wait(context).await;
     let mut rows = Vec::new();
     for details in &buckets {

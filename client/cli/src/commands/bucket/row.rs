@@ -22,9 +22,18 @@ fn usage(details: &BucketDetails) -> String {
     };
     let of_owner = describe(details.owner_used, details.owner_quota);
     match details.quota {
-        _ if details.usage_hidden => "-".to_owned(),
+        _ if details.usage_hidden => describe_room(details),
         None if details.used == details.owner_used => of_owner,
         quota => format!("{} (owner: {of_owner})", describe(details.used, quota)),
+    }
+}
+
+/// The cell of a caller who may not see the usage. It is `-` if they may not write either.
+fn describe_room(details: &BucketDetails) -> String {
+    match details.room_bytes {
+        Some(bytes) => format!("room for {}", ByteCount::new(bytes)),
+        None if details.is_room_known => "no quota".to_owned(),
+        None => "-".to_owned(),
     }
 }
 
@@ -55,7 +64,7 @@ pub(super) fn cells(console: &Console, details: &BucketDetails) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use proto::buckets::v1::{Bucket, Usage};
+    use proto::buckets::v1::{Bucket, Limit, Usage};
 
     use super::*;
 
@@ -68,5 +77,11 @@ mod tests {
         details.used = ByteCount::new(2);
         assert_eq!(usage(&details), "2 B of 3 B (owner: 5 B of 9 B)");
         assert_eq!(usage(&Bucket::default().into()), "-");
+    }
+
+    #[test]
+    fn writer_without_the_usage_sees_the_room() {
+        let cell = |max| usage(&Bucket { room: Some(Limit { max }), ..Bucket::default() }.into());
+        assert_eq!([Some(7), None].map(cell), ["room for 7 B", "no quota"]);
     }
 }

@@ -10,6 +10,9 @@ pub(super) fn lines(console: &Console, space: &SpaceStatus) -> Vec<String> {
     let [room, capacity] = [space.room_bytes, space.capacity_bytes].map(ByteCount::new);
     let mut lines =
         vec![format!("{}  room for {room} of new files, of {capacity}", console.paint_out(Colour::Bold, "space"))];
+    if space.limited_by_quota {
+        lines.push("  limited by your quota; `dbfs quota list PATH` shows the room at another path".to_owned());
+    }
     if let Some(disk) = &space.limit {
         let free = ByteCount::new(disk.free_bytes);
         lines.push(format!("  limited by {} on {}, with {free} free", console.name(&disk.path), disk.node));
