@@ -1,6 +1,7 @@
 // Grants, and the explanation of a user's rights.
 
 import { get, send } from "../api/http.js";
+import { findHome } from "../files/buckets.js";
 import { pathLabel } from "../files/kinds.js";
 import { showPublicUrl } from "../files/public.js";
 import { button, createButton } from "../ui/buttons.js";
@@ -63,10 +64,7 @@ export function grantsPage({ user, signal }) {
     "div",
     "row",
     button("Check access", () => explain(user)),
-    createButton(
-      "New grant",
-      thenReload(() => create(user)),
-    ),
+    createButton("New grant", thenReload(create)),
   );
   return [
     heading("Grants", "A grant applies to whatever has its path. A share stays with its file or folder.", actions),
@@ -74,9 +72,8 @@ export function grantsPage({ user, signal }) {
   ];
 }
 
-/** @param {string} user */
-function create(user) {
-  const [path, name] = [input({ required: true, placeholder: `/${user}/project` }), input({ required: true })];
+function create() {
+  const [path, name] = [input({ required: true, placeholder: "/bucket/folder" }), input({ required: true })];
   const kind = select([
     ["user", "A user"],
     ["group", "A group"],
@@ -114,8 +111,9 @@ function remove(grant) {
 }
 
 /** @param {string} caller */
-function explain(caller) {
-  const [path, user] = [input({ required: true, value: `/${caller}` }), input({ required: true, value: caller })];
+async function explain(caller) {
+  const path = input({ required: true, value: await findHome(caller) });
+  const user = input({ required: true, value: caller });
   const result = h("div", { class: "stack tight", role: "status" });
   async function check() {
     fill(result);

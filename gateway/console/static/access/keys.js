@@ -1,6 +1,7 @@
 // Access keys for programs.
 
 import { get, send } from "../api/http.js";
+import { findHome } from "../files/buckets.js";
 import { createButton } from "../ui/buttons.js";
 import { ask, confirmAction, openDialog } from "../ui/dialogs.js";
 import { h } from "../ui/dom.js";
@@ -33,7 +34,7 @@ export function keysPage({ user: caller, query, signal }) {
   });
   const add = createButton(
     "New key",
-    thenReload(() => create(user, `/${user ?? caller}`)),
+    thenReload(async () => create(user, await findHome(user ?? caller))),
   );
   return [heading(user ? `Access keys of ${user}` : "Access keys", "Limited credentials for programs.", add), element];
 }
@@ -49,7 +50,7 @@ async function create(user, home) {
   /** @type {Session} */
   const { s3_url, webdav_url } = await get("session");
   const name = input({ placeholder: "Optional" });
-  const path = input({ value: home, required: true });
+  const path = input({ value: home, required: true, placeholder: "/bucket/folder" });
   const days = input({ type: "number", min: 1, value: 90, placeholder: "Unlimited" });
   const rights = rightsField(["list", "read", "write"]);
   let key = { access_key_id: "", secret_access_key: "" };

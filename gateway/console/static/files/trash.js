@@ -10,6 +10,7 @@ import { bytes, duration } from "../ui/format.js";
 import { field, input } from "../ui/forms.js";
 import { heading } from "../ui/heading.js";
 import { table } from "../ui/table.js";
+import { findHome } from "./buckets.js";
 import { HIDDEN_FILES } from "./hidden.js";
 import { pathLabel } from "./kinds.js";
 
@@ -42,7 +43,7 @@ export function trashPage({ user, query, signal }) {
   });
   const empty = button(
     "Empty trash",
-    thenReload(() => purge(path || `/${user}`)),
+    thenReload(async () => purge(path || (await findHome(user)))),
     { symbol: "trash" },
   );
   return [
@@ -83,7 +84,7 @@ function purgeItem({ id, path, trashed_ago_millis }) {
 
 /** @param {string} suggestedPath */
 function purge(suggestedPath) {
-  const path = input({ value: suggestedPath, required: true });
+  const path = input({ value: suggestedPath, required: true, placeholder: "/bucket/folder" });
   return ask({
     title: "Delete permanently?",
     action: "Delete permanently",
