@@ -18,6 +18,11 @@ import { acceptDrops, choose } from "./uploads/sources.js";
 /** @import { LocalFiles } from "./uploads/sources.js" */
 
 const ENTRIES_PER_PAGE = 200;
+/** By status. @type {Record<number, string>} */
+const UPLOAD_REFUSALS = {
+  409: "This name is taken. Rename the file and try again.",
+  507: "This file does not fit.",
+};
 
 /** The link, or an entry in its folder. */
 const link = location.pathname.replace(/\/+$/, "");
@@ -171,7 +176,7 @@ function uploadRow(path, file) {
       await sendBlob("PUT", `${link}/${encodePath(path)}`, file, { onProgress: (sent) => (bar.value = sent) });
       bar.replaceWith(h("small", "good", `Uploaded · ${bytes(file.size)}`));
     } catch (error) {
-      const reason = hasStatus(error, 409) ? "This name is taken. Rename the file and try again." : describe(error);
+      const reason = (error instanceof Problem && UPLOAD_REFUSALS[error.status]) || describe(error);
       bar.replaceWith(h("small", "bad", reason));
     }
   }

@@ -11,6 +11,7 @@ import { activityPage } from "./cluster/activity.js";
 import { clusterPage } from "./cluster/page.js";
 import { storesPage } from "./cluster/stores.js";
 import { folderPage, uploadTo } from "./files/folder.js";
+import { quotasPage } from "./files/quotas.js";
 import { searchPage } from "./files/search.js";
 import { sharedWithMePage } from "./files/shared-with-me.js";
 import { sharesPage } from "./files/shares.js";
@@ -42,6 +43,7 @@ export const SECTIONS = {
     { id: "shared", label: "Shared with me", symbol: "group", render: sharedWithMePage },
     { id: "search", label: "Search", symbol: "search", render: searchPage },
     { id: "usage", label: "Usage", symbol: "chart", render: usagePage },
+    { id: "quotas", label: "Quotas", symbol: "gauge", render: quotasPage },
     { id: "shares", label: "Share links", symbol: "link", render: sharesPage },
     { id: "trash", label: "Trash", symbol: "trash", render: trashPage },
     { id: "buckets", label: "Buckets", symbol: "bucket", render: bucketsPage },

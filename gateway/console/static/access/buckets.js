@@ -12,6 +12,7 @@ import { bytes, count, DAY_MILLIS, HOUR_MILLIS, parseBytes, parseList } from "..
 import { checkbox, checkField, field, input, select } from "../ui/forms.js";
 import { heading } from "../ui/heading.js";
 import { table } from "../ui/table.js";
+import { bucketRooms } from "./bucket-room.js";
 import { patchChanged } from "./changes.js";
 import { editHistory } from "./history.js";
 import { findOwned, ownerFields, ownerLabel, owningGroup } from "./owners.js";
@@ -25,6 +26,7 @@ import { editTrashAndLinks } from "./trash-and-links.js";
 /** @param {import("../router.js").Context} context */
 export function bucketsPage({ user, isAdmin, signal }) {
   let exposure = loadExposure("/", signal);
+  const roomIn = bucketRooms(user, signal);
   /** @param {Bucket} bucket */
   async function editAndMark(bucket) {
     const isChanged = await editPublicAccess(bucket);
@@ -38,7 +40,7 @@ export function bucketsPage({ user, isAdmin, signal }) {
       const owned = isAdmin ? [] : await findOwned(buckets, user, signal);
       return buckets.map((bucket) => ({ ...bucket, mayDelete: isAdmin || owned.includes(bucket.name) }));
     },
-    cells: (/** @type {Row} */ bucket) => cells(bucket, exposure),
+    cells: (/** @type {Row} */ bucket) => cells(bucket, exposure, !isAdmin && roomIn(bucket.name)),
     empty: emptyState("bucket", "No buckets", "Create a bucket to store files."),
     actions(bucket) {
       /** @type {import("../ui/buttons.js").MenuItem[]} */
@@ -61,20 +63,20 @@ export function bucketsPage({ user, isAdmin, signal }) {
   return [heading("Buckets", "Top-level folders, each with an owner and its own limits.", add), element];
 }
 
-/** @param {Bucket} bucket @param {ReturnType<typeof loadExposure>} exposure */
-function cells({ name, owner, max_file_bytes, usage_hidden, ...bucket }, exposure) {
+/** @param {Bucket} bucket @param {ReturnType<typeof loadExposure>} exposure @param {Node | false} room */
+function cells({ name, owner, max_file_bytes, usage_hidden, ...bucket }, exposure, room) {
   const label = h("div", "row wrap tight", h("a", { href: folderUrl(`/${name}`) }, pathLabel(name, "bucket")));
   exposure.then((of) => label.append(publicBadge(of(`/${name}`)) || ""));
   const code = erasureCode(bucket);
   const sizeLimit = max_file_bytes === null ? "" : ` up to ${bytes(max_file_bytes)}`;
   const place = bucket.place?.length ? ` in ${bucket.place.join(", ")}` : "";
   const ownerQuota = bucket.quota_bytes === null ? "Unlimited" : usage(bucket.used_bytes, bucket.quota_bytes);
+  /** @type {import("../ui/dom.js").Child[]} */
+  const stored = [usage(bucket.bucket_used_bytes, bucket.bucket_quota_bytes), breakdown(bucket.bucket_usage)];
   return {
     Name: label,
     Owner: ownerLabel(owner),
-    Storage:
-      !usage_hidden &&
-      h("div", {}, usage(bucket.bucket_used_bytes, bucket.bucket_quota_bytes), breakdown(bucket.bucket_usage)),
+    Storage: h("div", {}, ...(usage_hidden ? [] : stored), room),
     "Owner’s quota": !usage_hidden && (owningGroup(owner) ? "Does not apply" : ownerQuota),
     Redundancy: `${count(bucket.copies, "replica")}${code && `, then erasure code ${code}`}, ${count(bucket.clusters, "cluster")}${place}`,
     Accepts: (bucket.allowed_extensions.join(", ") || "Any file") + sizeLimit,

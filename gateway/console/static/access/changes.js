@@ -2,12 +2,15 @@
 
 import { send } from "../api/http.js";
 
-/** @param {string} route @param {Record<string, unknown>} before @param {Record<string, unknown>} after */
-export async function patchChanged(route, before, after) {
+/**
+ * @param {string} route @param {Record<string, unknown>} before @param {Record<string, unknown>} after
+ * @param {object} [subject] The fields that name the changed object, if the route does not.
+ */
+export async function patchChanged(route, before, after, subject) {
   const changed = Object.entries(after).filter(
     ([name, value]) => JSON.stringify(value) !== JSON.stringify(before[name]),
   );
-  if (changed.length > 0) await send("PATCH", route, Object.fromEntries(changed));
+  if (changed.length > 0) await send("PATCH", route, { ...subject, ...Object.fromEntries(changed) });
 }
 
 /** @param {string[]} before @param {string[]} after */

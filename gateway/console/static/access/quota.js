@@ -4,9 +4,9 @@ import { gauge } from "../ui/feedback.js";
 import { bytes, exactBytes } from "../ui/format.js";
 import { input } from "../ui/forms.js";
 
-/** @param {number} used @param {number | null} quota */
-export function usage(used, quota) {
-  return quota === null ? bytes(used) : gauge(`${bytes(used)} of ${bytes(quota)}`, quota ? used / quota : 1);
+/** @param {number} used @param {number | null} quota @param {(amount: number) => string} format */
+export function usage(used, quota, format = bytes) {
+  return quota === null ? format(used) : gauge(`${format(used)} of ${format(quota)}`, quota ? used / quota : 1);
 }
 
 /** @param {number | null} [limit] */

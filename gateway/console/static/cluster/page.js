@@ -1,6 +1,8 @@
 // Draws the installation's status, and keeps it current.
 
 import { Problem } from "../api/http.js";
+import { findHome } from "../files/buckets.js";
+import { describeLimit, followRoom } from "../files/room.js";
 import { fill, h, patch } from "../ui/dom.js";
 import { loading } from "../ui/feedback.js";
 import { bytes, capitalize, describe } from "../ui/format.js";
@@ -19,11 +21,16 @@ import { Throughput } from "./throughput.js";
 import { tierTable } from "./tiers.js";
 
 /** @import { Status } from "../api/documents.js" */
+/** @import { UploadQueue } from "../uploads/queue.js" */
+/** @typedef {{label: string, value: string, note?: string}} Figure */
 
 const POLL_MILLIS = 2000;
 
-/** @param {{isAdmin: boolean, signal: AbortSignal}} context @param {(status: Status) => void} [onStatus] */
-export function clusterPage({ isAdmin, signal }, onStatus) {
+/**
+ * @param {{isAdmin: boolean, signal: AbortSignal, user?: string, queue?: UploadQueue}} context No user in an outage.
+ * @param {(status: Status) => void} [onStatus]
+ */
+export function clusterPage({ isAdmin, signal, user, queue }, onStatus) {
   const health = h("div", { role: "status" });
   const body = h("div", "stack", loading());
   const throughput = new Throughput();
@@ -31,6 +38,7 @@ export function clusterPage({ isAdmin, signal }, onStatus) {
   let status;
   /** @type {((status: Status) => void) | undefined} */
   let updateDialog;
+  const homeRoom = !isAdmin && user && queue ? followHomeRoom(user, queue, signal) : undefined;
 
   /** @param {Status["findings"]} findings @param {Status["health"]} verdict */
   function draw(findings, verdict) {
@@ -38,7 +46,7 @@ export function clusterPage({ isAdmin, signal }, onStatus) {
     if (health.textContent !== capitalize(verdict)) fill(health, healthBadge(verdict));
     const details = status && [
       h("p", "card padded", h("strong", {}, "May fail: "), ...withCode(status.may_fail_text)),
-      figures(status, isAdmin),
+      figures(status, isAdmin, isAdmin ? diskRoom(status) : homeRoom?.()),
       status.clusters.length > 1 && status.failure_domains.length > 0 && domainTable(status.failure_domains, isAdmin),
       ...serverMap(status, isAdmin),
       clusterGraph(status),
@@ -98,17 +106,42 @@ function explainFailure(error) {
   return { health: "unavailable", text: "No supernode answers the gateway", fix };
 }
 
-/** @param {Status} status @param {boolean} isAdmin */
-function figures(status, isAdmin) {
-  /** @param {string} label @param {string} value */
-  const figure = (label, value) => h("div", "card padded", h("small", {}, label), h("strong", {}, value));
+/** @param {Status} status @returns {Figure} */
+const diskRoom = ({ space }) => ({ label: "Room on the disks", value: space ? bytes(space.room_bytes) : "Unknown" });
+
+/**
+ * Returns a function that gives the room in the user's own bucket. No figure holds for all of their folders.
+ * @param {string} user @param {UploadQueue} queue @param {AbortSignal} signal
+ */
+function followHomeRoom(user, queue, signal) {
+  /** @type {Figure | undefined} */
+  let figure;
+  /** @param {string} path */
+  const follow = (path) =>
+    followRoom({ path, queue, signal }, (room) => {
+      const limit = room?.bytes ?? undefined;
+      figure = limit && {
+        label: `Room in ${path}`,
+        value: bytes(limit.room),
+        note: `${capitalize(describeLimit(limit, user))}. Each folder shows its own room.`,
+      };
+    });
+  findHome(user).then((home) => home && follow(home));
+  return () => figure;
+}
+
+/** @param {Status} status @param {boolean} isAdmin @param {Figure} [room] */
+function figures(status, isAdmin, room) {
+  /** @param {string} label @param {string} value @param {string} [note] */
+  const figure = (label, value, note) =>
+    h("div", "card padded", h("small", {}, label), h("strong", {}, value), note && h("p", "muted", note));
   const nodes = status.clusters.flatMap((cluster) => cluster.nodes);
   return h(
     "div",
     "figures",
     figure(isAdmin ? "Files" : "Your files", status.files.toLocaleString()),
     figure("Stored", bytes(status.logical_bytes)),
-    figure("Room for new files", status.space ? bytes(status.space.room_bytes) : "Unknown"),
+    room && figure(room.label, room.value, room.note),
     figure("Live nodes", `${nodes.filter((node) => node.state === "live").length} of ${nodes.length}`),
   );
 }

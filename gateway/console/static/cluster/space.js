@@ -37,7 +37,7 @@ export function spaceChart(space, isAdmin) {
       h(
         "p",
         "muted",
-        "The room is limited by ",
+        "The room on the disks is limited by ",
         h("code", {}, limit.path),
         ` on ${limit.node}, with ${bytes(limit.free_bytes)} free.`,
       ),

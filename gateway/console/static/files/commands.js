@@ -5,6 +5,7 @@ import { download, downloadAll, remove, rename } from "./actions.js";
 import { announceChange, can, canMove, canRead, canShare } from "./entries.js";
 import { pickTarget } from "./picker.js";
 import { showPublicUrl } from "./public.js";
+import { showQuota } from "./quotas.js";
 import { restore } from "./restore.js";
 import { openShareDialog } from "./shares.js";
 import { showVersions } from "./versions.js";
@@ -37,6 +38,7 @@ export function commandsFor(entries, { folder, exposureOf, selection, isComplete
       one.kind === "file" &&
       !snapshotOf(one.path) &&
       can(one, "list") && ["Versions", "clock", () => showVersions(one.path).then(() => announceChange())],
+    quota: one && one.kind !== "file" && !snapshotOf(one.path) && ["Quota", "gauge", () => showQuota(one.path)],
     parent: one &&
       isInBucket &&
       !folder && ["Open folder", "folder", () => location.assign(folderUrl(parentOf(one.path)))],

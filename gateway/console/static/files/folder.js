@@ -13,10 +13,12 @@ import { asOfSelector, missingInSnapshot, snapshotBanner, snapshotsOf, withResto
 import { leaveMissingHome } from "./buckets.js";
 import { menuOf, share } from "./commands.js";
 import { acceptEntries } from "./drag.js";
-import { can, canRead, canShare, statFolder, subject } from "./entries.js";
+import { announceChange, can, canRead, canShare, statFolder, subject } from "./entries.js";
 import { breadcrumbs } from "./kinds.js";
 import { Listing } from "./listing.js";
 import { loadExposure, publicBadge } from "./public.js";
+import { showQuota } from "./quotas.js";
+import { roomLine } from "./room.js";
 import { clipboard, paste } from "./transfer.js";
 import { showDeletedFiles } from "./versions.js";
 
@@ -43,7 +45,7 @@ export function folderPage(context) {
       ? emptyState("upload", "This folder is empty", "Drop files or folders anywhere on this page, or choose Upload.")
       : emptyState("folder", "This folder is empty", "You cannot add files to it.");
   }
-  const folderMenu = () => (listing.folder && !isRoot ? menuItems(listing.folder, queue, listing.reload, true) : []);
+  const folderMenu = () => (listing.folder && !isRoot ? menuItems(listing.folder, queue, true) : []);
   /** @type {Listing} */
   const listing = new Listing({ route: "list", query: { path }, signal, empty, missing, folder, folderMenu });
   const cameFrom = previousPath;
@@ -52,25 +54,28 @@ export function folderPage(context) {
   if (isRoot) return [heading("All buckets", "Your buckets, and those that others share with you."), listing.element];
   reloadAfterUploads(context, listing);
   const actions = h("div", "folder-actions row");
+  const room = !snapshotOf(path) && roomLine(context);
   folder.then((item) => {
+    if (room) room.hidden = !can(item, "write");
     if (item.kind === "file") return signal.aborted || location.replace(fileUrl(path));
     const upload = button("Upload", () => uploadTo(queue, path, choose("files")), {
       symbol: "upload",
       style: "primary",
     });
     const create = button("New folder", () => createFolder(path), { symbol: "plus" });
-    const more = menuButton("Folder actions", () => menuItems(item, queue, listing.reload, false));
+    const more = menuButton("Folder actions", () => menuItems(item, queue, false));
     return fill(actions, ...(can(item, "write") ? [upload, create] : []), more);
   });
   const crumbs = breadcrumbs("Path", path, crumb);
   loadExposure(path, signal).then((of) => crumbs.append(publicBadge({ ...of(path), below: false }) || ""));
   const snapshots = snapshotsOf(path);
   const banner = snapshotOf(path) && snapshotBanner(path, folder, snapshots);
-  return [heading(nameOf(asOf(path)), crumbs, asOfSelector(path, snapshots), actions), banner, listing.element];
+  const subtitle = h("div", {}, crumbs, room);
+  return [heading(nameOf(asOf(path)), subtitle, asOfSelector(path, snapshots), actions), banner, listing.element];
 }
 
-/** @param {Item} folder @param {Context["queue"]} queue @param {() => unknown} reload @param {boolean} isContextMenu */
-function menuItems(folder, queue, reload, isContextMenu) {
+/** @param {Item} folder @param {Context["queue"]} queue @param {boolean} isContextMenu */
+function menuItems(folder, queue, isContextMenu) {
   const { path } = folder;
   const isWritable = can(folder, "write");
   return menuOf({
@@ -83,10 +88,11 @@ function menuItems(folder, queue, reload, isContextMenu) {
       "chart",
       () => location.assign(`#/usage${queryString({ path })}`),
     ],
+    quota: !snapshotOf(path) && ["Quota", "gauge", () => showQuota(path)],
     share: canShare(folder) && ["Share", "link", () => share(folder)],
     download: canRead(folder) && ["Download as zip", "download", () => download(folder)],
     deleted: !snapshotOf(path) &&
-      can(folder, "list") && ["Deleted files", "restore", () => showDeletedFiles(path).then(reload)],
+      can(folder, "list") && ["Deleted files", "restore", () => showDeletedFiles(path).then(() => announceChange())],
     snapshots: ["Snapshots", "camera", () => showSnapshots(`${bucketOf(asOf(path))}`).then(renderAgain)],
   });
 }

@@ -23,6 +23,7 @@ const PATHS = {
   feed: `${circle(6, 18, 1)}M5 11a8 8 0 0 1 8 8M5 5a14 14 0 0 1 14 14`,
   file: SHEET,
   folder: "M3 7a2 2 0 0 1 2-2h4l2 3h8a2 2 0 0 1 2 2v8a2 2 0 0 1-2 2H5a2 2 0 0 1-2-2z",
+  gauge: "M5 19a9 9 0 1 1 14 0M12 14l4-5",
   globe: `${circle(12, 12, 9)}M3 12h18M12 3c-5 5-5 13 0 18 5-5 5-13 0-18`,
   grid: "M4 4h6v6H4zM14 4h6v6h-6zM4 14h6v6H4zM14 14h6v6h-6z",
   group: `${circle(9, 8, 3.5)}M2.5 20c0-7 13-7 13 0M16 4.5c4 1 4 6 0 7M18 15c2.5 1 3.5 3 3.5 5`,

@@ -1,4 +1,5 @@
-// Owns the uploads of this tab and runs a few at a time. It dispatches `change` on progress, and `stored` per file.
+// Owns the uploads of this tab and runs a few at a time. It dispatches `change` on progress, and `stored` or `failed`
+// per file.
 
 import { bucketOf } from "../api/paths.js";
 import { describe } from "../ui/format.js";
@@ -138,6 +139,7 @@ export class UploadQueue extends EventTarget {
     } catch (error) {
       upload.state = controller.signal.aborted ? "paused" : "failed";
       upload.message = describe(error);
+      if (upload.state === "failed") this.dispatchEvent(new Event("failed"));
       // The upload may have been removed while the gateway was creating it.
       if (this.uploads.get(upload.path) !== upload) await discard(upload);
     }

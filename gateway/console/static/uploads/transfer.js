@@ -2,6 +2,7 @@
 
 import { hasCode, hasStatus, Problem, sendBlob } from "../api/http.js";
 import { contentUrl } from "../api/paths.js";
+import { loadRoom } from "../files/room.js";
 import { bytes } from "../ui/format.js";
 import { forget, save } from "./saved.js";
 import * as tus from "./tus.js";
@@ -9,6 +10,8 @@ import * as tus from "./tus.js";
 /** @import { Upload } from "./queue.js" */
 
 const SINGLE_REQUEST_BYTES_MAX = 4 * 1024 * 1024;
+/** Sending a file of this size costs about as much as asking whether it fits. */
+const UNCHECKED_BYTES_MAX = 256 * 1024;
 const RETRY_DELAYS_MILLIS = [500, 1000, 2000, 4000, 8000, 15_000, 30_000];
 
 /**
@@ -26,7 +29,7 @@ export async function transfer(upload, file, signal, changed) {
   for (;;) {
     const storedBefore = upload.stored;
     try {
-      if (file.size > SINGLE_REQUEST_BYTES_MAX) return await sendParts(upload, file, signal, onProgress);
+      if (await needsTus(upload)) return await sendParts(upload, file, signal, onProgress);
       if (!(await mayPublish(upload))) return "skipped";
       await sendBlob("PUT", contentUrl(upload.path), file, { headers: conditions(upload), signal, onProgress });
       return "done";
@@ -58,6 +61,18 @@ export async function transfer(upload, file, signal, changed) {
       await sleep(delay, signal);
     }
   }
+}
+
+/**
+ * With tus, the server refuses a file before its bytes are sent. The room alone does not decide, because a replaced
+ * file may free its own.
+ * @param {Upload} upload
+ */
+async function needsTus({ url, size, path }) {
+  if (url || size > SINGLE_REQUEST_BYTES_MAX) return true;
+  if (size <= UNCHECKED_BYTES_MAX) return false;
+  const room = await loadRoom(path);
+  return size > (room?.bytes?.room ?? Infinity) || room?.files?.room === 0;
 }
 
 /** Drops the stored part of an upload. @param {Upload} upload */
