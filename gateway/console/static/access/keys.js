@@ -11,6 +11,7 @@ import { copyField, field, input } from "../ui/forms.js";
 import { heading } from "../ui/heading.js";
 import { table } from "../ui/table.js";
 import { rightBadges, rightsField } from "./rights.js";
+import { loadNeededCa, s3Settings } from "./s3-settings.js";
 
 /** @import { AccessKey, Session } from "../api/documents.js" */
 
@@ -48,7 +49,8 @@ function expiry(millis) {
 /** @param {string | null} user Null for the caller. @param {string} home */
 async function create(user, home) {
   /** @type {Session} */
-  const { s3_url, webdav_url } = await get("session");
+  const session = await get("session");
+  const ca = await loadNeededCa(session).catch((/** @type {Error} */ error) => error);
   const name = input({ placeholder: "Optional" });
   const path = input({ value: home, required: true, placeholder: "/bucket/folder" });
   const days = input({ type: "number", min: 1, value: 90, placeholder: "Unlimited" });
@@ -77,8 +79,8 @@ async function create(user, home) {
     note,
     copyField("Key ID", key.access_key_id),
     copyField("Secret", key.secret_access_key),
-    s3_url && copyField("S3 endpoint", s3_url),
-    copyField("WebDAV address", webdav_url),
+    ...s3Settings(session, key, ca),
+    copyField("WebDAV address", session.webdav_url),
     h("small", {}, "For WebDAV and the REST API, the key ID is the user name, and the secret is the password."),
   );
 }

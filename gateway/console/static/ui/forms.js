@@ -32,7 +32,10 @@ export const checkField = (control, ...label) => h("label", "row", control, ...l
 
 /** @param {string} label @param {string} value */
 export function copyField(label, value) {
-  const text = input({ id: uniqueId(), value, readonly: true });
+  const attributes = { id: uniqueId(), readonly: true };
+  const text = value.includes("\n")
+    ? h("textarea", { ...attributes, rows: 4, wrap: "off" }, value)
+    : input({ ...attributes, value });
   const copy = button("Copy", async () => {
     text.select();
     // The clipboard API is missing on plain HTTP, except on loopback.
