@@ -1,13 +1,17 @@
 import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
 import { setTimeout } from "node:timers/promises";
 import {
   api,
   button,
   checkAccessibility,
   chooseFromMenu,
+  drop,
+  localFile,
   newPage,
   scenario,
   see,
+  site,
   store,
   submit,
   visit,
@@ -164,4 +168,75 @@ scenario("the removal of a user shows what ends, and hands the bucket over to an
   const namesake = await addUser(page, "leo");
   await namesake.goto("/");
   await namesake.getByRole("heading", { name: "leo-2" }).waitFor();
+  await visit(namesake, "trash");
+  await button(namesake, "Empty trash").click();
+  assert.equal(await namesake.getByLabel("Path", { exact: true }).inputValue(), "/leo-2");
+});
+
+scenario("a member fills a limited folder, and sees its room everywhere", async (page, folder) => {
+  const mia = await addUser(page, "mia");
+  const path = `${folder}/<b>scans`;
+  await api(page, "POST", "directories", { path });
+  await api(page, "PATCH", "grants", { path, user: "mia", add: ["list", "read", "write", "delete"] });
+  await api(page, "PATCH", "users/mia", { quota_bytes: 2 ** 21 });
+  await visit(page, `files${folder}`);
+  await chooseFromMenu(page, "Actions for <b>scans", "Quota");
+  await submit(page, "Save", { Size: "1 MiB", "Number of files": "5" });
+
+  const room = (size) => see(mia, `Room for ${size} in the quota of ${path} (1 MiB)`);
+  await visit(mia, `files${folder}/%3Cb%3Escans`);
+  await room("1 MiB");
+  await drop(mia, await localFile("first.tif", Buffer.alloc(600 * 1024, 1)));
+  await room("424 KiB");
+  const sent = [];
+  mia.on("request", (request) => ["PUT", "PATCH"].includes(request.method()) && sent.push(request.url()));
+  await drop(mia, await localFile("second.tif", Buffer.alloc(500 * 1024, 2)), await localFile("empty.txt", ""));
+  await see(mia, "2 uploaded, 1 failed");
+  await see(mia, `Cannot add 500 KiB: the quota of directory ${path} (1 MiB) has room for 424 KiB`);
+  assert.deepEqual(sent, [`${site.url}/api/v1/files${folder}/%3Cb%3Escans/empty.txt`]);
+  await see(mia, "and for 3 files");
+  await button(mia, "Close uploads").click();
+  await chooseFromMenu(mia, "Actions for first.tif", "Delete");
+  await submit(mia, "Delete");
+  await room("1 MiB");
+  await chooseFromMenu(mia, "Folder actions", "Quota");
+  await see(mia, "You cannot change it");
+  await checkAccessibility(mia);
+  await visit(mia, "buckets");
+  await room("1 MiB");
+  await visit(mia, "cluster");
+  await see(mia.locator(".figures"), "In your quota (2 MiB)");
+
+  const { url } = await (await api(page, "POST", "shares", { path, upload: true })).json();
+  const recipient = await newPage();
+  await recipient.goto(url);
+  await see(recipient, "Drop files here");
+  await drop(recipient, await localFile("third.tif", Buffer.alloc(2 ** 21, 3)));
+  await see(recipient, /^This file does not fit\.$/);
+
+  await visit(page, `quotas?path=${folder}`);
+  await see(row(page, path), "1 file of 5 files");
+  await button(page, `Quota of ${path}`).click();
+  await button(page, "Remove quota").waitFor();
+  await checkAccessibility(page);
+  await button(page, "Remove quota").click();
+  await submit(page, "Remove");
+  await see(page, "No quotas");
+});
+
+scenario("a new key comes with the settings for S3 clients, and with the CA file", async (page) => {
+  const session = { ...(await json(page, "session")), s3_url: "https://s3.invalid", s3_region: "lab-1" };
+  const ca = { ...(await json(page, "ca")), signs_gateway: true };
+  await page.route("**/api/v1/session", (route) => route.fulfill({ json: session }));
+  await page.route("**/api/v1/ca", (route) => route.fulfill({ json: ca }));
+  await visit(page, "keys");
+  await button(page, "New key").click();
+  await submit(page, "Create");
+  const commands = await page.getByLabel("Shell commands").inputValue();
+  const secret = await page.getByLabel("Secret", { exact: true }).inputValue();
+  for (const part of ["AWS_REGION='lab-1'", `AWS_SECRET_ACCESS_KEY='${secret}'`, "SSL_CERT_FILE="])
+    assert.ok(commands.includes(part), part);
+  const [download] = await Promise.all([page.waitForEvent("download"), link(page, "Download the CA file").click()]);
+  assert.equal(await readFile(await download.path(), "utf8"), ca.ca_pem);
+  await checkAccessibility(page);
 });
