@@ -165,6 +165,10 @@ export interface components {
             snapshot_bytes: number;
             trash_bytes: number;
         };
+        CaCertificate: {
+            ca_pem: string;
+            signs_gateway: boolean;
+        };
         Changed: {
             changed: boolean;
         };
@@ -538,6 +542,11 @@ export interface components {
             secret_access_key?: string | null;
             user?: string | null;
         };
+        NewLimits: {
+            limit_bytes?: number | null;
+            limit_files?: number | null;
+            path: string;
+        };
         NewRestore: {
             from: string;
             to?: string | null;
@@ -727,6 +736,21 @@ export interface components {
             progress?: components["schemas"]["ScanProgress"];
             total?: number;
         };
+        Page_PathQuota: {
+            items: {
+                limit_bytes: number | null;
+                limit_files: number | null;
+                path: string;
+                room_bytes: number | null;
+                room_files: number | null;
+                usage_hidden: boolean;
+                used_bytes: number | null;
+                used_files: number | null;
+            }[];
+            next_page_token: string | null;
+            progress?: components["schemas"]["ScanProgress"];
+            total?: number;
+        };
         Page_PublicEntry: {
             items: {
                 kind: string;
@@ -835,6 +859,16 @@ export interface components {
             bytes_max: number;
             failing_files: number;
             files: number;
+        };
+        PathQuota: {
+            limit_bytes: number | null;
+            limit_files: number | null;
+            path: string;
+            room_bytes: number | null;
+            room_files: number | null;
+            usage_hidden: boolean;
+            used_bytes: number | null;
+            used_files: number | null;
         };
         Placement: components["schemas"]["Entry"] & {
             chunk_bytes: number;
@@ -969,6 +1003,20 @@ export interface components {
             until_millis: number;
         };
         Right: "list" | "read" | "write" | "delete" | "manage";
+        Room: {
+            bytes: components["schemas"]["RoomLimit"] | null;
+            files: components["schemas"]["RoomLimit"] | null;
+            quota: components["schemas"]["RoomLimit"] | null;
+            writable: boolean;
+        };
+        RoomHolder: "directory" | "bucket" | "owner" | "disks" | "unknown";
+        RoomLimit: {
+            holder: components["schemas"]["RoomHolder"];
+            limit: number | null;
+            name: string | null;
+            room: number;
+            used: number | null;
+        };
         ScanProgress: {
             scanned_files: number;
             total_files: number | null;
@@ -976,6 +1024,7 @@ export interface components {
         Session: {
             expires_in_millis?: number | null;
             role: string;
+            s3_region?: string | null;
             s3_url?: string | null;
             single_sign_on: boolean;
             token?: string | null;
@@ -1284,6 +1333,7 @@ export type BucketChange = components['schemas']['BucketChange'];
 export type BucketTier = components['schemas']['BucketTier'];
 export type BucketTrash = components['schemas']['BucketTrash'];
 export type BucketUsage = components['schemas']['BucketUsage'];
+export type CaCertificate = components['schemas']['CaCertificate'];
 export type Changed = components['schemas']['Changed'];
 export type Chunk = components['schemas']['Chunk'];
 export type Cluster = components['schemas']['Cluster'];
@@ -1335,6 +1385,7 @@ export type NewCopy = components['schemas']['NewCopy'];
 export type NewDirectory = components['schemas']['NewDirectory'];
 export type NewGroup = components['schemas']['NewGroup'];
 export type NewKey = components['schemas']['NewKey'];
+export type NewLimits = components['schemas']['NewLimits'];
 export type NewRestore = components['schemas']['NewRestore'];
 export type NewShare = components['schemas']['NewShare'];
 export type NewSnapshot = components['schemas']['NewSnapshot'];
@@ -1352,6 +1403,7 @@ export type PageGrant = components['schemas']['Page_Grant'];
 export type PageGroup = components['schemas']['Page_Group'];
 export type PageLinkEntry = components['schemas']['Page_LinkEntry'];
 export type PageLock = components['schemas']['Page_Lock'];
+export type PagePathQuota = components['schemas']['Page_PathQuota'];
 export type PagePublicEntry = components['schemas']['Page_PublicEntry'];
 export type PageShare = components['schemas']['Page_Share'];
 export type PageStore = components['schemas']['Page_Store'];
@@ -1359,6 +1411,7 @@ export type PageTrashItem = components['schemas']['Page_TrashItem'];
 export type PageUser = components['schemas']['Page_User'];
 export type PageVersion = components['schemas']['Page_Version'];
 export type PatchStatus = components['schemas']['PatchStatus'];
+export type PathQuota = components['schemas']['PathQuota'];
 export type Placement = components['schemas']['Placement'];
 export type Problem = components['schemas']['Problem'];
 export type ProcessInfo = components['schemas']['ProcessInfo'];
@@ -1375,6 +1428,9 @@ export type Restore = components['schemas']['Restore'];
 export type RestoredVersion = components['schemas']['RestoredVersion'];
 export type Retention = components['schemas']['Retention'];
 export type Right = components['schemas']['Right'];
+export type Room = components['schemas']['Room'];
+export type RoomHolder = components['schemas']['RoomHolder'];
+export type RoomLimit = components['schemas']['RoomLimit'];
 export type ScanProgress = components['schemas']['ScanProgress'];
 export type Session = components['schemas']['Session'];
 export type Shard = components['schemas']['Shard'];
