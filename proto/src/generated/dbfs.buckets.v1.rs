@@ -122,6 +122,10 @@ pub struct Bucket {
     /// The number of snapshots; 0 unless the caller may list the whole bucket.
     #[prost(uint32, tag = "4")]
     pub snapshot_count: u32,
+    /// The bytes that the quotas let the caller add, where they may write in the bucket. Only with `with_room`, and only
+    /// for a writer who gets no `usage`.
+    #[prost(message, optional, tag = "500")]
+    pub room: ::core::option::Option<Limit>,
 }
 /// Logical bytes, regardless of the number of copies. The history, the trash and the snapshots are included.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -163,6 +167,9 @@ pub struct ListBucketConfigsRequest {
     /// Empty for the first page.
     #[prost(string, tag = "2")]
     pub page_token: ::prost::alloc::string::String,
+    /// Sets `Bucket.room`. Ignored with `name`.
+    #[prost(bool, tag = "500")]
+    pub with_room: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListBucketConfigsReply {
@@ -252,6 +259,97 @@ pub struct ListPathQuotasReply {
     /// Empty after the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetRoomRequest {
+    /// `/` means the caller's own quota, or the path of an access key that has one.
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    /// The call fails with E_QUOTA, as a write would, if the quotas at a path in a bucket have no room for these.
+    #[prost(uint64, tag = "2")]
+    pub added_bytes: u64,
+    #[prost(uint64, tag = "3")]
+    pub added_files: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Room {
+    /// False if the caller may not write at the path or is a link, or if the bucket does not exist. There are then no
+    /// limits.
+    #[prost(bool, tag = "1")]
+    pub writable: bool,
+    /// The tightest quota on bytes, and on files. Absent: none.
+    #[prost(message, optional, tag = "2")]
+    pub bytes: ::core::option::Option<RoomLimit>,
+    #[prost(message, optional, tag = "3")]
+    pub files: ::core::option::Option<RoomLimit>,
+    /// Rounded down unless the caller is an administrator. Absent until a cluster has reported its disks.
+    #[prost(message, optional, tag = "4")]
+    pub disks: ::core::option::Option<RoomLimit>,
+}
+/// The room that one limit leaves, in bytes or files.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RoomLimit {
+    #[prost(enumeration = "room_limit::Holder", tag = "1")]
+    pub holder: i32,
+    /// The directory's path, or the name of the bucket or of its owner. Empty for the disks.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Includes the trash that a write may purge to fit a quota.
+    #[prost(uint64, tag = "3")]
+    pub room: u64,
+    /// Both are absent unless the caller may list all that the quota counts.
+    #[prost(uint64, optional, tag = "4")]
+    pub limit: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "5")]
+    pub used: ::core::option::Option<u64>,
+}
+/// Nested message and enum types in `RoomLimit`.
+pub mod room_limit {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Holder {
+        Unspecified = 0,
+        Directory = 1,
+        Bucket = 2,
+        Owner = 3,
+        Disks = 4,
+    }
+    impl Holder {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "HOLDER_UNSPECIFIED",
+                Self::Directory => "HOLDER_DIRECTORY",
+                Self::Bucket => "HOLDER_BUCKET",
+                Self::Owner => "HOLDER_OWNER",
+                Self::Disks => "HOLDER_DISKS",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "HOLDER_UNSPECIFIED" => Some(Self::Unspecified),
+                "HOLDER_DIRECTORY" => Some(Self::Directory),
+                "HOLDER_BUCKET" => Some(Self::Bucket),
+                "HOLDER_OWNER" => Some(Self::Owner),
+                "HOLDER_DISKS" => Some(Self::Disks),
+                _ => None,
+            }
+        }
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Snapshot {
@@ -481,6 +579,7 @@ crate::control::unary_service! {
     configure_bucket "/dbfs.buckets.v1.Buckets/ConfigureBucket" (crate::buckets::v1::ConfigureBucketRequest) -> crate::buckets::v1::ConfigureBucketReply, is_idempotent: false;
     set_path_quota "/dbfs.buckets.v1.Buckets/SetPathQuota" (crate::buckets::v1::SetPathQuotaRequest) -> crate::buckets::v1::PathQuota, is_idempotent: false;
     list_path_quotas "/dbfs.buckets.v1.Buckets/ListPathQuotas" (crate::buckets::v1::ListPathQuotasRequest) -> crate::buckets::v1::ListPathQuotasReply, is_idempotent: true;
+    get_room "/dbfs.buckets.v1.Buckets/GetRoom" (crate::buckets::v1::GetRoomRequest) -> crate::buckets::v1::Room, is_idempotent: true;
     list_snapshots "/dbfs.buckets.v1.Buckets/ListSnapshots" (crate::buckets::v1::ListSnapshotsRequest) -> crate::buckets::v1::ListSnapshotsReply, is_idempotent: true;
     change_snapshot "/dbfs.buckets.v1.Buckets/ChangeSnapshot" (crate::buckets::v1::ChangeSnapshotRequest) -> crate::buckets::v1::ChangeSnapshotReply, is_idempotent: false;
     diff_snapshots "/dbfs.buckets.v1.Buckets/DiffSnapshots" (crate::buckets::v1::DiffSnapshotsRequest) -> crate::buckets::v1::DiffSnapshotsReply, is_idempotent: true;

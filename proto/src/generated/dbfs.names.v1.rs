@@ -529,6 +529,10 @@ pub struct OpenUploadRequest {
     /// Fails with E_UPLOAD_NOT_FOUND instead of opening a session. A supernode of release 0.4.0 ignores it.
     #[prost(bool, tag = "320")]
     pub only_existing: bool,
+    /// Opens nothing, and has an empty reply. Fails with E_QUOTA if `size_hint` does not fit. Send it with the key of an
+    /// open upload, because a supernode of release 0.4.0 takes it for a retry.
+    #[prost(bool, tag = "500")]
+    pub only_checks_quotas: bool,
     /// The content has holes, so it may need much less disk space than `size_hint`.
     #[prost(bool, tag = "11")]
     pub is_sparse: bool,
@@ -2009,6 +2013,10 @@ pub struct SpaceStatus {
     /// The room that the disks would have without any chunk.
     #[prost(uint64, tag = "2")]
     pub capacity_bytes: u64,
+    /// Whether the caller's quota, or a quota at the path of their access key, leaves less room than the disks. It then
+    /// bounds the room, and the capacity too if the caller may see the limit. Never set for an administrator.
+    #[prost(bool, tag = "500")]
+    pub is_quota: bool,
     /// The disk with the least free space. Only for administrators.
     #[prost(message, optional, tag = "3")]
     pub limit: ::core::option::Option<LimitingDisk>,

@@ -73,11 +73,11 @@ pub struct Upload {
     pub cluster_id: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "3")]
     pub chunk_bytes: u64,
-    /// Remaining quota, or the whole quota if the uploader may not see the usage. Absent: no limit. 0: only an empty file
-    /// fits.
+    /// Remaining quota. If the uploader may not see the usage, it is rounded up to a power of two, and to at least 64 MiB.
+    /// Absent: no limit. 0: only an empty file fits.
     #[prost(uint64, optional, tag = "4")]
     pub size_max: ::core::option::Option<u64>,
-    /// The size that the quotas of the directories above the file allow. Absent: no limit, or the uploader is a link.
+    /// The size that the quotas of the directories above the file allow. Rounded up for a link. Absent: no limit.
     /// Unlike `size_max`, it does not lower the allowance of `charged_to`, which other directories share.
     #[prost(uint64, optional, tag = "400")]
     pub directory_size_max: ::core::option::Option<u64>,
