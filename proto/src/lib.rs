@@ -57,6 +57,7 @@ pub mod metadata;
 pub mod no_key;
 pub mod no_space;
 pub mod patches;
+mod quota_room;
 pub mod rights;
 
 pub mod trace;
@@ -96,6 +97,10 @@ pub mod mounts {
     pub const CHOSEN_NUMBER_MIN: u64 = 1 << 62;
     /// The most paths in [`v1::UnsavedFiles`].
     pub const UNSAVED_PATHS_MAX: usize = 10;
+    /// The size limit of `quota_refusal` in [`v1::MountDescription`].
+    pub const QUOTA_REFUSAL_BYTES_MAX: usize = 4096;
+    /// How often a mount renews its registration within one lease period.
+    pub const RENEWALS_PER_LEASE: u32 = 6;
 
     /// The most closed removals in one renewal of a mount.
     pub const CLOSED_REMOVALS_MAX: usize = 1000;

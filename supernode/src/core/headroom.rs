@@ -3,8 +3,8 @@
 use std::fmt;
 
 use common::error::Kind;
-use common::units::ByteCount;
 use proto::error::ErrorCode;
+use proto::mounts::v1::QuotaRoom;
 
 use crate::core::refusal::Refusal;
 
@@ -17,15 +17,6 @@ pub(crate) enum Unit {
 
 impl Unit {
     pub(crate) const ALL: [Self; 2] = [Self::Bytes, Self::Files];
-
-    fn format(self, amount: u64, is_exact: bool) -> String {
-        match self {
-            Self::Bytes if is_exact => format!("{amount} B"),
-            Self::Bytes => ByteCount::new(amount).to_string(),
-            Self::Files if amount == 1 => "1 file".to_owned(),
-            Self::Files => format!("{amount} files"),
-        }
-    }
 }
 
 /// Whose limit it is.
@@ -65,14 +56,16 @@ pub(crate) struct Headroom {
 }
 
 impl Headroom {
-    /// Says that `needed` more do not fit. Refusals are stored, so the text must not change (P12).
-    pub(crate) fn describe(&self, needed: u64) -> String {
+    /// Lacks the place of the limit.
+    pub(crate) fn to_wire(&self) -> QuotaRoom {
         let Self { holder, unit, left, limit } = self;
-        // Rounded sizes that look equal would contradict the refusal.
-        let is_exact = unit.format(needed, false) == unit.format(*left, false);
-        let limit = limit.map(|limit| format!(" ({})", unit.format(limit, false))).unwrap_or_default();
-        let needed = unit.format(needed, is_exact);
-        format!("cannot add {needed}: the quota of {holder}{limit} has room for {}", unit.format(*left, is_exact))
+        let counts_files = *unit == Unit::Files;
+        QuotaRoom { holder: holder.to_string(), counts_files, left: *left, limit: *limit, ..QuotaRoom::default() }
+    }
+
+    /// Says that `needed` more do not fit.
+    pub(crate) fn describe(&self, needed: u64) -> String {
+        self.to_wire().describe(needed)
     }
 
     /// The refusal of `needed` more, which does not say what holds the space.

@@ -73,6 +73,8 @@ pub(crate) const SNAPSHOT: Counter = Counter("snapshot");
 pub(crate) const DELEGATION: Counter = Counter("delegation");
 /// How often a blob has become lost or readable again.
 pub(crate) const LOSS_CHANGES: Counter = Counter("loss_changes");
+/// How often the quota of a path has been set.
+pub(crate) const QUOTA_CHANGES: Counter = Counter("quota_changes");
 
 /// Assigns the id of an upload whose row is inserted by this command, or of a version that needs no upload.
 pub(crate) fn next_upload_id(tables: &Connection) -> rusqlite::Result<UploadId> {

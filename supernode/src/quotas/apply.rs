@@ -22,6 +22,7 @@ use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::kv_store;
 use crate::model::buckets::update::Update;
 use crate::model::command::{ApplyResult, Audit, DONE, Declaration, Effects, LogCommand, RpcReply, encode, largest};
+use crate::model::counter::QUOTA_CHANGES;
 use crate::model::error::ApplyError;
 use crate::model::fields::{caller, parse_path};
 use crate::model::levels;
@@ -66,6 +67,7 @@ impl LogCommand for log::SetPathQuota {
         // A snapshot keeps the quota that the directory had, for a restore that creates the directory again.
         save::directory(at.tables, directory)?;
         table::set(at.tables, bucket.id, directory, limits)?;
+        QUOTA_CHANGES.add(at.tables, 1)?;
         Ok(DONE)
     }
 }

@@ -70,9 +70,10 @@ impl Mounts {
                 let request = mounts::ReadDirectoryRequest { directory, after: String::new(), ..Default::default() };
                 client.read_directory(caller.request(request)).await.map(drop)
             }
-            "GetSpace" => {
-                client.get_space(caller.request(mounts::GetSpaceRequest { directory, wanted_bytes: 0 })).await.map(drop)
-            }
+            "GetSpace" => client
+                .get_space(caller.request(mounts::GetSpaceRequest { directory, ..Default::default() }))
+                .await
+                .map(drop),
             "ListMounts" => {
                 client.list_mounts(caller.request(mounts::ListMountsRequest { ..Default::default() })).await.map(drop)
             }

@@ -40,7 +40,8 @@ impl LogCommand for log::Rename {
         let source = author.authorize(Address::Path(&from), Rights::READ.union(Rights::DELETE))?;
         let target = author.authorize(Address::Path(&to), Rights::WRITE)?;
         let replace = if self.replace { Replace::File } else { Replace::Nothing };
-        let path = Move { source: &source, target: &target, replace }.apply(Disposal::default())?;
+        let path =
+            Move { source: &source, target: &target, replace, ignores_quotas: false }.apply(Disposal::default())?;
         Ok(if path == to.as_str() { DONE } else { Reply::Renamed(log::Renamed { path }) })
     }
 }

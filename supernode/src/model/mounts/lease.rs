@@ -54,6 +54,16 @@ pub(crate) fn above(tables: &Connection, path: &str) -> rusqlite::Result<Option<
     Ok(nearest.filter(|mount| mount.lease.as_deref().is_some_and(|lease| prefix.starts_with(lease))))
 }
 
+/// Whether the lease of the calling mount covers `path`.
+pub(crate) fn is_own(at: ApplyContext<'_>, path: &str) -> rusqlite::Result<bool> {
+    Ok(above(at.tables, path)?.is_some_and(|mount| Some(mount.id) == at.mount.id))
+}
+
+/// Whether a lease at, above or below `path` was live at the time of `at`, and has not been renewed since.
+pub(crate) fn has_unrenewed(at: ApplyContext<'_>, path: &str) -> rusqlite::Result<bool> {
+    Ok(of_tree(at, path)?.iter().any(|mount| mount.is_live(at.now) && mount.renewed <= at.now))
+}
+
 pub(super) fn of_another(at: ApplyContext<'_>, path: &str) -> rusqlite::Result<Option<Mount>> {
     Ok(above(at.tables, path)?.filter(|mount| Some(mount.id) != at.mount.id))
 }

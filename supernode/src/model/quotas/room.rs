@@ -3,7 +3,9 @@
 //! Invariant (P9): a writer learns the room and whose limit it is, as refusals would tell her. She learns the limit too
 //! only if she may list all that it counts. A link learns nothing.
 
+use common::ids::DirectoryId;
 use common::path::RemotePath;
+use proto::mounts::v1::{QuotaRoom, Quotas};
 use proto::rights::Rights;
 use rusqlite::Connection;
 
@@ -15,9 +17,11 @@ use crate::model::access::{rules, user};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::usage;
+use crate::model::counter::QUOTA_CHANGES;
 use crate::model::error::ApplyError;
 use crate::model::fields::parse_path;
 use crate::model::mounts::registration::is_share_link;
+use crate::model::names::inode;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::quotas::table;
 use crate::model::trash::purger::{self, Demand, Purger};
@@ -30,6 +34,19 @@ const GRANTED_PATHS_MAX: usize = 8;
 pub(crate) struct PathRoom {
     pub(crate) bytes: Option<Headroom>,
     pub(crate) files: Option<Headroom>,
+    /// Every limit, innermost first. `None` if the caller may not learn them.
+    pub(crate) all: Option<Vec<PlacedRoom>>,
+}
+
+/// The room under one limit, and the tree that the limit applies to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct PlacedRoom {
+    pub(crate) room: Headroom,
+    directory: DirectoryId,
+    /// The number of components in the directory's path.
+    pub(crate) depth: usize,
+    /// The limit is that of the bucket or of its owner.
+    pub(crate) counts_versions: bool,
 }
 
 /// The room for new files in the directory at `path`, or beside any other entry there. It has no limits for a caller
@@ -46,14 +63,23 @@ pub(crate) fn at_path(
     let Some(owner) = user::by_id(tables, bucket.owner)?.filter(|_| may_write) else { return Ok(PathRoom::default()) };
     let scope = &purger::Scope::in_command(tables, || purger::Scope::of_writer(tables, caller, &bucket, path))?;
     let quota = Purger { tables, now, bucket: bucket.id, scope }.quota(&bucket, &owner, demand)?;
-    let directories = quotas_at(tables, &bucket, path)?;
-    let viewer = Viewer { tables, caller, bucket: &bucket, path };
-    let tightest = |unit| {
-        let limited = directories.iter().filter(|it| it.left(unit).is_some());
-        limited.min_by_key(|it| it.left(unit)).map(|it| viewer.of_directory(it, unit)).transpose()
-    };
-    let bytes = tightest(Unit::Bytes)?.into_iter().chain(viewer.of_bucket(quota)?).min_by_key(|it| it.left);
-    Ok(PathRoom { bytes, files: tightest(Unit::Files)? })
+    let all = Viewer { tables, caller, bucket: &bucket, path }.list_rooms(quota)?;
+    let tightest = |unit| all.iter().map(|it| &it.room).filter(|it| it.unit == unit).min_by_key(|it| it.left).cloned();
+    Ok(PathRoom { bytes: tightest(Unit::Bytes), files: tightest(Unit::Files), all: Some(all) })
+}
+
+/// Describes `rooms` for a mount.
+pub(crate) fn to_wire(tables: &Connection, rooms: &[PlacedRoom]) -> rusqlite::Result<Quotas> {
+    let mut quotas = Quotas { changes: QUOTA_CHANGES.get(tables)?, ..Quotas::default() };
+    for placed in rooms {
+        quotas.rooms.push(QuotaRoom {
+            directory: inode::of_directory(tables, placed.directory)?.number,
+            depth: placed.depth as u32,
+            counts_versions: placed.counts_versions,
+            ..placed.room.to_wire()
+        });
+    }
+    Ok(quotas)
 }
 
 /// The bytes that `caller` can add if she names no path. Her own quota limits them, or for an access key with a path,
@@ -115,6 +141,26 @@ pub(crate) struct Viewer<'a> {
 }
 
 impl Viewer<'_> {
+    /// The room under each limit of the directories at and above the path, innermost first, and then under `quota`.
+    pub(crate) fn list_rooms(self, quota: Quota) -> rusqlite::Result<Vec<PlacedRoom>> {
+        let mut rooms = Vec::new();
+        for limited in quotas_at(self.tables, self.bucket, self.path)? {
+            let depth = limited.path.matches('/').count();
+            for unit in Unit::ALL.into_iter().filter(|unit| limited.limits.of(*unit).is_some()) {
+                let room = self.of_directory(&limited, unit)?;
+                rooms.push(PlacedRoom { room, directory: limited.directory, depth, counts_versions: false });
+            }
+        }
+        let directory = self.bucket.directory;
+        rooms.extend(self.of_bucket(quota)?.map(|room| PlacedRoom {
+            room,
+            directory,
+            depth: 1,
+            counts_versions: true,
+        }));
+        Ok(rooms)
+    }
+
     /// The room that `quota` leaves. It must have a limit on `unit`.
     pub(crate) fn of_directory(self, quota: &DirectoryQuota, unit: Unit) -> rusqlite::Result<Headroom> {
         let sees_usage = may_list(self.tables, self.caller, &quota.path)?;

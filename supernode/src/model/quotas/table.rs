@@ -110,6 +110,23 @@ pub(crate) fn of_bucket(tables: &Connection, bucket: BucketId) -> rusqlite::Resu
     Ok(quotas)
 }
 
+/// The directories with a quota that lie below the live `directory` in `bucket`.
+pub(crate) fn below(
+    tables: &Connection,
+    bucket: BucketId,
+    directory: DirectoryId,
+) -> rusqlite::Result<Vec<DirectoryId>> {
+    let rows: Vec<QuotaRow> =
+        TABLES.all(tables, "SELECT * FROM directory_quotas WHERE bucket_id = ?1", [sql(bucket)])?;
+    let mut below = Vec::new();
+    for row in rows.into_iter().filter(|row| row.directory != directory) {
+        if Ancestry::of(tables, row.directory)?.contains(directory) {
+            below.push(row.directory);
+        }
+    }
+    Ok(below)
+}
+
 /// Includes the quotas in the trash.
 pub(crate) fn count_in(tables: &Connection, bucket: BucketId) -> rusqlite::Result<u64> {
     TABLES.one(tables, "SELECT count(*) FROM directory_quotas WHERE bucket_id = ?1", [sql(bucket)])

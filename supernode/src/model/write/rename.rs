@@ -42,6 +42,8 @@ pub(crate) struct Move<'a> {
     pub(crate) source: &'a Authorized<'a>,
     pub(crate) target: &'a Authorized<'a>,
     pub(crate) replace: Replace,
+    /// The move of a file counts as made before the quotas that it enters were set.
+    pub(crate) ignores_quotas: bool,
 }
 
 impl Move<'_> {
@@ -161,7 +163,9 @@ impl Move<'_> {
         editor.check_movable(source, version)?;
         let row = version::referenced(at.tables, version)?;
         destination.check_replaceable_by(&row)?;
-        self.target.check_moved_file(source, destination, row.size_bytes)?;
+        if !self.ignores_quotas {
+            self.target.check_moved_file(source, destination, row.size_bytes)?;
+        }
         arrival::record_file(at.tables, &row, destination.current, editor.wall_millis)?;
         arrival::record_file_departure(at, version)?;
         let parent = editor.vacate(destination)?;

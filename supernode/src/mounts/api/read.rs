@@ -3,12 +3,15 @@
 use proto::error::RpcError;
 use proto::mounts::v1 as wire;
 use proto::names::v1::ResolveReply;
+use rusqlite::Connection;
 
 use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::LoginSession;
 use crate::files::api::resolve;
 use crate::model::apply_context::ApplyContext;
+use crate::model::counter::QUOTA_CHANGES;
+use crate::model::mounts::registration::is_share_link;
 use crate::model::names::change_time::OTHER_MOUNT;
 use crate::model::names::walk::Budget;
 use crate::mounts::read::{list, nodes, space};
@@ -34,19 +37,21 @@ async fn run_lookup(
         let limits = call
             .read(move |tables| {
                 let at = ApplyContext::new(tables, now, u64::MAX);
-                mount_upload::size_limits(
-                    at,
-                    session.caller(tables)?,
-                    request.place.as_ref(),
-                    &write,
-                    request.wanted_bytes,
-                )
+                mount_upload::size_limits(at, session.caller(tables)?, &request, &write)
             })
             .await?;
         return Ok(wire::LookupReply { limits: Some(limits), ..Default::default() });
     }
     let known_digest = request.known_digest.clone();
-    let (reply, found) = call.read(move |tables| nodes::lookup(tables, session.caller(tables)?, &request, now)).await?;
+    let look_up = move |tables: &Connection| {
+        let caller = session.caller(tables)?;
+        let (mut reply, found) = nodes::lookup(tables, caller, &request, now)?;
+        if request.mount_id != 0 && !is_share_link(tables, caller)? {
+            reply.quota_changes = QUOTA_CHANGES.get(tables)?;
+        }
+        Ok((reply, found))
+    };
+    let (reply, found) = call.read(look_up).await?;
     charge_bucket(call, reply.node.as_ref());
     let mut content = match found {
         Some(found) => Some(resolve::reply(call, session, found, true).await?),

@@ -6,15 +6,16 @@ use proto::mounts::v1 as wire;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_mounts::Change;
 use proto::names_log::v1::command::Body as Command;
+use rusqlite::Connection;
 
 use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::LoginSession;
 use crate::core::refusal::Refusal;
-use crate::model::counter::LOSS_CHANGES;
+use crate::model::counter::{LOSS_CHANGES, QUOTA_CHANGES};
 use crate::model::delegations::queries::{Extent, check_read};
 use crate::model::names::entry;
-use crate::mounts::read::nodes;
+use crate::mounts::read::{nodes, space};
 
 pub(crate) async fn handle(mut call: Call, request: wire::RegisterRequest) -> Result<wire::RegisterReply, RpcError> {
     let (step, path) = (request.step(), request.mount.as_ref().map(|mount| mount.path.clone()).unwrap_or_default());
@@ -38,13 +39,22 @@ pub(crate) async fn handle(mut call: Call, request: wire::RegisterRequest) -> Re
         .await?;
     }
     let mount_id = request.mount_id;
+    let is_exclusive = request.mount.as_ref().is_some_and(|mount| mount.exclusive);
     let session = commit(&call, Change::Register(request)).await?;
     let mut reply = wire::RegisterReply::default();
     if step == wire::Step::Begin {
         let path = convert::parse_path(&path)?;
-        reply = call.context.read_local(move |tables| nodes::root(tables, session.caller(tables)?, &path)).await?;
+        let describe = move |tables: &Connection| {
+            let mut reply = nodes::root(tables, session.caller(tables)?, &path)?;
+            // A mount of release 0.4.0 would queue a move into such a quota, and fail when that is refused.
+            reply.has_only_quotas = is_exclusive && !reply.has_rules && space::has_quotas_below(tables, &path)?;
+            reply.has_rules |= reply.has_only_quotas;
+            Ok(reply)
+        };
+        reply = call.context.read_local(describe).await?;
     }
-    reply.loss_changes = call.context.read_local(|tables| Ok(LOSS_CHANGES.get(tables)?)).await?;
+    [reply.loss_changes, reply.quota_changes] =
+        call.context.read_local(|tables| Ok([LOSS_CHANGES.get(tables)?, QUOTA_CHANGES.get(tables)?])).await?;
     reply.unix_names_revision = call.context.unix_names.get(session.user_id(), mount_id).map_or(0, |it| it.revision);
     Ok(wire::RegisterReply { lease_millis: call.context.config.timings.mount_lease.as_millis(), ..reply })
 }

@@ -45,10 +45,10 @@ impl LogCommand for log::ChangeFiles {
                 Some(Action::SetLock(it)) => (fenced_if(it.new_epoch != 0), SpaceUse::Frees),
                 Some(Action::MakeDirectory(_) | Action::Link(_)) => (FeatureLevel::FIRST, SpaceUse::Adds),
                 Some(Action::Remove(_)) | None => (FeatureLevel::FIRST, SpaceUse::Frees),
-                Some(Action::Rename(_)) => {
+                Some(Action::Rename(it)) => {
                     // A move can conflict with the mount's own delegations.
                     exempt_holder = None;
-                    (FeatureLevel::FIRST, SpaceUse::Adds)
+                    (levels::needed_if(it.is_acknowledged, levels::DIRECTORY_QUOTAS), SpaceUse::Adds)
                 }
             };
             level = level.max(needed).max(fenced_if(change.lock_epoch != 0));

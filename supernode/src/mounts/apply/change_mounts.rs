@@ -4,8 +4,8 @@ use common::error::Kind;
 use common::time::ClusterTime;
 use consensus::{FeatureLevel, SpaceUse};
 use proto::error::ErrorCode;
-use proto::mounts::UNSAVED_PATHS_MAX;
 use proto::mounts::v1::{DelegationKind, MountDescription, RegisterReply, RegisterRequest, Step, UnsavedFiles};
+use proto::mounts::{QUOTA_REFUSAL_BYTES_MAX, UNSAVED_PATHS_MAX};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::change_mounts::Change;
 use proto::names_log::v1::demand::Reach;
@@ -78,7 +78,9 @@ impl LogCommand for log::ChangeMounts {
 
 fn level_of(request: &RegisterRequest) -> FeatureLevel {
     let is_fenced = request.mount.as_ref().is_some_and(|mount| mount.lock_epoch != 0);
+    let has_refusal = request.mount.as_ref().is_some_and(|mount| !mount.quota_refusal.is_empty());
     levels::needed_if(is_fenced, levels::FENCED_WRITES)
+        .max(levels::needed_if(has_refusal, levels::DIRECTORY_QUOTAS))
         .max(levels::needed_if(!request.closed_removals.is_empty(), levels::PURGE_RULES))
 }
 
@@ -186,6 +188,10 @@ fn validate(id: u64, description: &MountDescription) -> Result<(), Refusal> {
         let message = format!(
             "a mount may name {UNSAVED_PATHS_MAX} unsaved files, each in {DIRECTORY_BYTES_MAX} printable bytes"
         );
+        return Err(Refusal::invalid(ErrorCode::Invalid, message));
+    }
+    if !fits(&description.quota_refusal, QUOTA_REFUSAL_BYTES_MAX) {
+        let message = format!("a mount may describe a refusal in {QUOTA_REFUSAL_BYTES_MAX} printable bytes");
         return Err(Refusal::invalid(ErrorCode::Invalid, message));
     }
     if parse_path(&description.path)?.is_root() && description.exclusive {

@@ -10,7 +10,7 @@ use crate::core::node::NameIn;
 use crate::core::refusal::Refusal;
 use crate::model::error::ApplyError;
 use crate::model::fields::exists;
-use crate::model::mounts::place;
+use crate::model::mounts::{lease, place};
 use crate::model::names::file_name::{FileName, LinkCounter};
 use crate::model::names::inode;
 use crate::model::names::tree::PathLookup;
@@ -78,7 +78,10 @@ pub(super) fn rename(request: Request<'_>, asked: &Rename) -> Result<Applied, Ap
         check_expected(&target, asked.expected.as_ref())?;
     }
     let replace = if asked.if_absent { Replace::Nothing } else { Replace::FileOrEmptyDirectory };
-    Move { source: &source, target: &target, replace }.apply(target.disposal(asked.replaced)?)?;
+    // The holder may write beside every quota that such a move enters, so she could shed those anyway.
+    let is_leased = |it: &Authorized<'_>| lease::is_own(request.at, it.path.as_str());
+    let ignores_quotas = asked.is_acknowledged && is_leased(&source)? && is_leased(&target)?;
+    Move { source: &source, target: &target, replace, ignores_quotas }.apply(target.disposal(asked.replaced)?)?;
     record_removal(request, replaced, Applied::audited(&source.path, target.path.as_str(), ""))
 }
 

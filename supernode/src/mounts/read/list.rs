@@ -33,7 +33,9 @@ pub(crate) fn mounts(
 ) -> Result<ListMountsReply, ApplyError> {
     let position = page::position(page_token)?;
     let first_id = position.map_or(Ok(0), |text| text.parse::<u64>()).map_err(|_| page::invalid_token())?;
-    let scope = rules::key_scope(tables, caller)?.0;
+    let (scope, rights) = rules::key_scope(tables, caller)?;
+    // The figures of a refusal may reveal the usage of all of a user's buckets (P9).
+    let sees_refusals = scope.is_root() && rights.contains(Rights::LIST);
     let mut reply = ListMountsReply::default();
     let mut bytes = 0;
     for (index, mount) in candidates(tables, caller, first_id.min(NUMBER_MAX))?.into_iter().enumerate() {
@@ -50,6 +52,9 @@ pub(crate) fn mounts(
         status.locked_paths.extend(paths.filter(|path| path.parse().is_ok_and(|path| scope.contains(&path))));
         if let Some(unsaved) = status.mount.as_mut().and_then(|mount| mount.unsaved.as_mut()) {
             unsaved.paths.retain(|path| path.parse().is_ok_and(|path| scope.contains(&path)));
+        }
+        if let Some(mount) = status.mount.as_mut().filter(|_| !sees_refusals) {
+            mount.quota_refusal.clear();
         }
         status.delegations = delegations_within(tables, status.mount_id, &scope)?;
         bytes += status.encoded_len();

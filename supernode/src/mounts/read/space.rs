@@ -1,15 +1,20 @@
 //! The space that writes to a directory may use.
 //!
-//! Invariant (P9): only a bucket's owner, the members of an owning group and administrators learn its usage. An access
-//! key of an owner or member does if it may list everything that the figure counts. Any other writer learns only how
-//! much fits, as refusals would tell her. Only administrators learn the exact room on the disks.
+//! Invariant (P9): a caller learns a limit only if she may list all that it counts. Only a bucket's owner, the members
+//! of an owning group and administrators learn the owner's usage. Any other writer learns how much fits, as refusals
+//! would tell her, and a size that adds only her own directory's usage. A link learns nothing. Only administrators
+//! learn the exact room on the disks.
 
-use proto::mounts::v1::{GetSpaceRequest, Space};
+use common::path::RemotePath;
+use proto::mounts::v1::{GetSpaceRequest, Quotas, Space};
 use proto::objects::v1::VersioningState;
 use proto::rights::Rights;
+use rusqlite::Connection;
 
+use crate::core::directory_quota::Amount;
+use crate::core::headroom::{Headroom, Unit};
 use crate::core::permission::Caller;
-use crate::core::quota::{Quota, Scope};
+use crate::core::quota::{Quota, Scope, Usage};
 use crate::core::room::{Redundancy, Room};
 use crate::model::access::{group, rules, user};
 use crate::model::apply_context::ApplyContext;
@@ -17,9 +22,13 @@ use crate::model::buckets::bucket::{self, Bucket};
 use crate::model::buckets::{settings, usage};
 use crate::model::clusters::allowed::AllowedClusters;
 use crate::model::clusters::policy;
-use crate::model::error::ApplyError;
+use crate::model::error::{ApplyError, split_refusal};
 use crate::model::mounts::place::Directory;
-use crate::model::quotas;
+use crate::model::mounts::registration::is_share_link;
+use crate::model::names::inode;
+use crate::model::names::tree::{self, PathLookup};
+use crate::model::quotas::room::{self, PlacedRoom, Viewer};
+use crate::model::quotas::table;
 use crate::model::trash::purger::{self, Demand, Purger};
 
 /// The size that is shown to a caller who sees neither a quota nor the room on the disks.
@@ -49,60 +58,202 @@ impl Allowance {
     }
 }
 
+/// A limit as `df` shows it.
+#[derive(Clone, Copy)]
+struct Figures {
+    total: u64,
+    free: u64,
+}
+
+/// The usage that a caller sees as the owner of the bucket.
+struct OwnersView {
+    quota: Quota,
+    used_bytes: u64,
+    entries: u64,
+}
+
 pub(crate) fn of_directory(
     at: ApplyContext<'_>,
     caller: Caller,
     request: GetSpaceRequest,
 ) -> Result<Allowance, ApplyError> {
-    let ApplyContext { tables, now, entries_max, .. } = at;
-    let path = Directory::find(tables, caller, request.directory)?.path;
-    let bucket = bucket::resolve(tables, &path)?;
-    let owner = bucket.as_ref().map_or(caller.id, |bucket| bucket.owner);
-    let (scope, rights) = rules::key_scope(tables, caller)?;
-    let is_own = caller.id == owner || group::has_member(tables, owner, caller.id)?;
-    let is_owner = caller.controls(owner) || (is_own && rights.contains(Rights::LIST));
-    let narrow = |usage, bucket: &Bucket| {
-        let scope = &purger::Scope::in_command(tables, || purger::Scope::of_writer(tables, caller, bucket, &path))?;
-        Purger { tables, now, bucket: bucket.id, scope }.narrow(usage, u64::MAX)
-    };
-    let (mut quota, mut used, mut entries) = (Quota::new(None, 0, 0), 0, 0);
-    if let Some(owner) = user::by_id(tables, owner)?.filter(|_| is_owner && scope.is_root()) {
-        (used, entries) = (owner.used_bytes, owner.entries);
-        if owner.quota_bytes.is_some() {
-            let usage = match &bucket {
-                Some(bucket) => narrow(usage::of_owner_for(tables, bucket)?, bucket),
-                None => usage::of_owner(tables, owner.id),
-            };
-            quota = owner.quota(0).with_usage(Scope::Owner, usage?);
+    let ApplyContext { tables, entries_max, .. } = at;
+    let directory = Directory::find(tables, caller, request.directory)?;
+    let path = &directory.path;
+    let bucket = bucket::resolve(tables, path)?;
+    let is_link = is_share_link(tables, caller)?;
+    let viewer = bucket.as_ref().filter(|_| !is_link).map(|bucket| Viewer { tables, caller, bucket, path });
+    let OwnersView { quota, used_bytes, entries } = read_as_owner(at, caller, bucket.as_ref(), path)?;
+    let mut bytes = quota.limit().zip(quota.room()).map(|(total, free)| Figures { total, free });
+    let mut files = Figures { total: entries_max, free: entries_max.saturating_sub(entries) };
+    let mut quotas = None;
+    if let Some(viewer) = viewer {
+        let rooms = room::at_path(at, caller, path, Demand::of_inquiry(request.wanted_bytes))?;
+        quotas = rooms.all.as_ref().map(|all| describe(viewer, &directory, all, request.with_tree)).transpose()?;
+        let writable = if rooms.all.is_none() { find_writable(viewer)? } else { None };
+        let rooms = match rooms.all {
+            all if request.omits_directory_quotas => {
+                all.into_iter().flatten().filter(|it| it.counts_versions).map(|it| it.room).collect()
+            }
+            Some(_) => rooms.bytes.into_iter().chain(rooms.files).collect(),
+            None => rooms_of_reader(at, viewer, writable.as_ref())?,
+        };
+        let viewer = Viewer { path: writable.as_ref().unwrap_or(path), ..viewer };
+        for room in rooms {
+            match room.unit {
+                Unit::Bytes if bytes.is_none_or(|it| room.left < it.free) => bytes = Some(show(viewer, &room)?),
+                Unit::Files if room.left <= files.free => files = show(viewer, &room)?,
+                Unit::Bytes | Unit::Files => {}
+            }
         }
     }
-    if let Some(bucket) = bucket.as_ref().filter(|_| is_owner && scope.components().count() <= 1) {
-        let details = bucket::details(tables, bucket.id)?.unwrap_or_default();
-        let of_bucket = Quota::new(details.quota_bytes, details.used_bytes, 0);
-        quota = quota.tighter(of_bucket.with_usage(Scope::Bucket, narrow(usage::of_bucket(tables, bucket)?, bucket)?));
-        (used, entries) = (details.used_bytes, entries.max(details.entries));
-    }
     let settings = bucket.as_ref().map(|bucket| settings::of_bucket(tables, bucket.id)).transpose()?;
-    let room = quotas::room::at_path(at, caller, &path, Demand::of_inquiry(request.wanted_bytes))?;
-    let [left_bytes, left_files] = [room.bytes, room.files].map(|room| room.map_or(u64::MAX, |it| it.left));
     let space = Space {
-        total_bytes: quota.limit().unwrap_or(NOMINAL_BYTES),
-        free_bytes: quota.room().unwrap_or(NOMINAL_BYTES.saturating_sub(used)).min(left_bytes),
-        total_entries: entries_max,
-        free_entries: entries_max.saturating_sub(entries).min(left_files),
+        total_bytes: bytes.map_or(NOMINAL_BYTES, |it| it.total),
+        free_bytes: bytes.map_or(NOMINAL_BYTES.saturating_sub(used_bytes), |it| it.free),
+        total_entries: files.total,
+        free_entries: files.free,
         keeps_history: settings.is_some_and(|it| it.versioning() != VersioningState::Off),
+        quotas,
     };
-    let redundancy = match bucket {
+    let redundancy = match &bucket {
         Some(bucket) => Redundancy { copies: bucket.copies, clusters: policy::of(tables, bucket.id)?.clusters },
         None => Redundancy::DEFAULT,
     };
-    let redundancy = rights.contains(Rights::WRITE).then_some(redundancy);
-    let clusters = AllowedClusters::at_path(tables, &path)?;
+    let may_write = !is_link && rules::key_scope(tables, caller)?.1.contains(Rights::WRITE);
     Ok(Allowance {
         space,
-        has_quota: quota.is_limited(),
-        redundancy,
-        clusters,
+        has_quota: bytes.is_some(),
+        redundancy: may_write.then_some(redundancy),
+        clusters: AllowedClusters::at_path(tables, path)?,
         is_exact: caller.admin && caller.key.is_none(),
     })
+}
+
+/// Has neither a limit nor a usage for any other caller. An access key must be able to list all that a figure counts.
+fn read_as_owner(
+    at: ApplyContext<'_>,
+    caller: Caller,
+    bucket: Option<&Bucket>,
+    path: &RemotePath,
+) -> rusqlite::Result<OwnersView> {
+    let tables = at.tables;
+    let mut view = OwnersView { quota: Quota::new(None, 0, 0), used_bytes: 0, entries: 0 };
+    let owner = bucket.map_or(caller.id, |bucket| bucket.owner);
+    let (scope, rights) = rules::key_scope(tables, caller)?;
+    let is_own = caller.id == owner || group::has_member(tables, owner, caller.id)?;
+    let is_owner = caller.controls(owner) || (is_own && rights.contains(Rights::LIST));
+    if !is_owner || is_share_link(tables, caller)? {
+        return Ok(view);
+    }
+    let viewer = bucket.map(|bucket| Viewer { tables, caller, bucket, path });
+    if let Some(owner) = user::by_id(tables, owner)?.filter(|_| scope.is_root()) {
+        view.used_bytes = owner.used_bytes;
+        view.entries = owner.entries;
+        if owner.quota_bytes.is_some() {
+            let usage = match viewer {
+                Some(viewer) => narrow(at, viewer, usage::of_owner_for(tables, viewer.bucket)?),
+                None => usage::of_owner(tables, owner.id),
+            };
+            view.quota = owner.quota(0).with_usage(Scope::Owner, usage?);
+        }
+    }
+    if let Some(viewer) = viewer.filter(|_| scope.components().count() <= 1) {
+        let details = bucket::details(tables, viewer.bucket.id)?.unwrap_or_default();
+        view.quota = view.quota.tighter(quota_of_bucket(at, viewer)?);
+        view.used_bytes = details.used_bytes;
+        view.entries = view.entries.max(details.entries);
+    }
+    Ok(view)
+}
+
+/// A path further down at which the caller may write.
+fn find_writable(viewer: Viewer<'_>) -> rusqlite::Result<Option<RemotePath>> {
+    let Viewer { tables, caller, bucket, path } = viewer;
+    if !bucket.view.is_live() {
+        return Ok(None);
+    }
+    let writable = split_refusal(rules::visible(tables, caller, path, Rights::WRITE))?.ok();
+    Ok(writable.and_then(|it| it.subtrees().find_map(|below| path.join(below).ok())))
+}
+
+/// The limits at a path where the caller may not write: those whose usage she may list, and those that she meets at
+/// the `writable` path further down.
+fn rooms_of_reader(
+    at: ApplyContext<'_>,
+    viewer: Viewer<'_>,
+    writable: Option<&RemotePath>,
+) -> rusqlite::Result<Vec<Headroom>> {
+    let Viewer { tables, caller, bucket, path } = viewer;
+    let met = writable.map(|it| room::at_path(at, caller, it, Demand::of_inquiry(0))).transpose()?;
+    if let Some(met) = met.and_then(|rooms| rooms.all) {
+        return Ok(met.into_iter().filter(|it| it.depth <= path.components().count()).map(|it| it.room).collect());
+    }
+    let mut quota = Quota::new(None, 0, 0);
+    if room::may_list(tables, caller, &format!("/{}", bucket.name))? {
+        quota = quota_of_bucket(at, viewer)?;
+    }
+    Ok(viewer.list_rooms(quota)?.into_iter().map(|it| it.room).filter(|room| room.limit.is_some()).collect())
+}
+
+fn quota_of_bucket(at: ApplyContext<'_>, viewer: Viewer<'_>) -> rusqlite::Result<Quota> {
+    let details = bucket::details(at.tables, viewer.bucket.id)?.unwrap_or_default();
+    let usage = narrow(at, viewer, usage::of_bucket(at.tables, viewer.bucket)?)?;
+    Ok(Quota::new(details.quota_bytes, details.used_bytes, 0).with_usage(Scope::Bucket, usage))
+}
+
+/// Lowers the purgeable bytes of `usage` to those that the caller's writes may purge.
+fn narrow(at: ApplyContext<'_>, viewer: Viewer<'_>, usage: Usage) -> rusqlite::Result<Usage> {
+    let Viewer { tables, caller, bucket, path } = viewer;
+    let scope = &purger::Scope::in_command(tables, || purger::Scope::of_writer(tables, caller, bucket, path))?;
+    Purger { tables, now: at.now, bucket: bucket.id, scope }.narrow(usage, u64::MAX)
+}
+
+fn show(viewer: Viewer<'_>, room: &Headroom) -> rusqlite::Result<Figures> {
+    let total = match room.limit {
+        Some(limit) => limit,
+        None => own_usage(viewer)?.of(room.unit).saturating_add(room.left),
+    };
+    Ok(Figures { total, free: room.left })
+}
+
+/// The usage of the caller's project: the nearest directory with a quota, or else the highest one that she may list.
+fn own_usage(viewer: Viewer<'_>) -> rusqlite::Result<Amount> {
+    let Viewer { tables, caller, bucket, path } = viewer;
+    let mut project = None;
+    let mut next = Some(path.clone());
+    while let Some(path) = next.filter(|path| !path.is_root())
+        && room::may_list(tables, caller, path.as_str())?
+        && let PathLookup::Directory(id) = tree::lookup(tables, bucket, &path)?
+    {
+        project = Some(id);
+        next = if table::is_limited(tables, bucket.id, id)? { None } else { path.parent() };
+    }
+    project.map_or(Ok(Amount::default()), |id| table::usage(tables, id))
+}
+
+fn describe(
+    viewer: Viewer<'_>,
+    directory: &Directory,
+    rooms: &[PlacedRoom],
+    with_tree: bool,
+) -> rusqlite::Result<Quotas> {
+    let Viewer { tables, caller, bucket, path } = viewer;
+    let mut quotas = room::to_wire(tables, rooms)?;
+    if with_tree && room::may_list(tables, caller, path.as_str())? {
+        for limited in table::below(tables, bucket.id, directory.id)? {
+            quotas.limited_below.push(inode::of_directory(tables, limited)?.number);
+        }
+        let used = table::usage(tables, directory.id)?;
+        quotas.used_bytes = used.bytes;
+        quotas.used_files = used.files;
+    }
+    Ok(quotas)
+}
+
+/// Whether a move within the tree at `path` can enter a quota.
+pub(crate) fn has_quotas_below(tables: &Connection, path: &RemotePath) -> rusqlite::Result<bool> {
+    let Some(bucket) = bucket::resolve(tables, path)? else { return Ok(false) };
+    let PathLookup::Directory(id) = tree::lookup(tables, &bucket, path)? else { return Ok(false) };
+    Ok(!table::below(tables, bucket.id, id)?.is_empty())
 }

@@ -277,9 +277,9 @@ fn space_shows_every_writer_the_room_but_only_the_quotas_that_she_may_see() {
     for (user, expected) in [
         ("ada", (500, 400)),
         (&all, (500, 400)),
-        (&bucket, (700, 400)),
-        (&part, (nominal, 400)),
-        ("bob", (nominal, 400)),
+        (&bucket, (500, 400)),
+        (&part, (500, 400)),
+        ("bob", (500, 400)),
         (&reading, (nominal, nominal)),
     ] {
         let space = allowance(&group, user).space;
@@ -289,7 +289,7 @@ fn space_shows_every_writer_the_room_but_only_the_quotas_that_she_may_see() {
 
 fn allowance(group: &TestGroup, user: &str) -> space::Allowance {
     let at = crate::model::apply_context::ApplyContext::new(&group.tables, group.time(), 9);
-    let request = wire::GetSpaceRequest { directory: group.inode("/ada/d").number, wanted_bytes: 0 };
+    let request = wire::GetSpaceRequest { directory: group.inode("/ada/d").number, ..Default::default() };
     space::of_directory(at, group.as_caller(user), request).unwrap()
 }
 

@@ -1,7 +1,7 @@
 //! The steps of an upload that differ if a mount writes the file.
 
 use common::ids::Digest;
-use proto::mounts::v1::{MountWrite, Place, SizeLimits};
+use proto::mounts::v1::{LookupRequest, MountWrite, SizeLimits};
 use proto::names_log::v1 as log;
 use proto::rights::Rights;
 
@@ -12,6 +12,7 @@ use crate::model::apply_context::ApplyContext;
 use crate::model::error::{ApplyError, split_refusal};
 use crate::model::mounts::registration;
 use crate::model::quotas;
+use crate::model::quotas::room::Viewer;
 use crate::model::uploads::session::UploadSession;
 use crate::model::write::author::{Address, Author, Authorized};
 use crate::model::write::edits::Basis;
@@ -53,30 +54,41 @@ pub(super) fn admit(opened: &Authorized<'_>, write: &MountWrite, quota: Quota) -
     Ok(UploadRoom { quota, charges })
 }
 
-/// The sizes up to which `write` could be published at `place`. A writer could find them out from refusals (P9).
-/// The holder of a share link cannot mount, and gets no more than a ticket says. Writes nothing.
+/// The sizes up to which `write` could be published at the place of `request`. A writer could find them out from
+/// refusals (P9). The holder of a share link cannot mount, and learns no quota. Writes nothing.
 pub(crate) fn size_limits(
     at: ApplyContext<'_>,
     caller: Caller,
-    place: Option<&Place>,
+    request: &LookupRequest,
     write: &MountWrite,
-    wanted_bytes: u64,
 ) -> Result<SizeLimits, ApplyError> {
+    let tables = at.tables;
     let at = registration::enter(at, caller, write.mount_id, write.exclusive)?.with_in_place(write.in_place);
     let number = write.target.as_ref().and_then(|target| target.inode).unwrap_or_default().number;
     let author = Author { at, caller, timing: Timing::default() };
-    let target = author.authorize(Address::File { place, number }, Rights::WRITE)?;
+    let target = author.authorize(Address::File { place: request.place.as_ref(), number }, Rights::WRITE)?;
     let names = 1 + target.admit_other_names(None)?.count() as u64;
     let restrictions = target.restrictions()?;
     restrictions.check_name(&target.path)?;
-    let UploadRoom { quota, charges } = admit(&target, write, target.quota_up_to(wanted_bytes.saturating_mul(names))?)?;
-    let is_link = quota.is_limited() && registration::is_share_link(at.tables, caller)?;
-    let room = if is_link { quota.size_max() } else { quota.room() };
-    Ok(SizeLimits {
-        quota_bytes: room.map(|bytes| bytes / names).into_iter().chain(target.directory_size_max(&charges)?).min(),
+    let of_bucket = target.quota_up_to(request.wanted_bytes.saturating_mul(names))?;
+    let UploadRoom { quota, charges } = admit(&target, write, of_bucket)?;
+    let mut limits = SizeLimits {
         file_bytes: restrictions.max_file_bytes,
         keeps_versions: target.settings.object_lock.is_some(),
-    })
+        ..SizeLimits::default()
+    };
+    if registration::is_share_link(tables, caller)? {
+        return Ok(limits);
+    }
+    limits.quota_bytes = quota.room().map(|bytes| bytes / names).into_iter().chain(charges.size_max()).min();
+    let size_bytes = request.size_bytes;
+    if limits.quota_bytes.is_some_and(|max| size_bytes > max) {
+        let checked = split_refusal(target.check_room(quota, size_bytes.saturating_mul(names), &charges, size_bytes))?;
+        limits.refusal = checked.err().map(|refusal| refusal.message().to_owned()).unwrap_or_default();
+    }
+    let viewer = Viewer { tables, caller, bucket: &target.bucket, path: &target.path };
+    limits.quotas = Some(quotas::room::to_wire(tables, &viewer.list_rooms(of_bucket)?)?);
+    Ok(limits)
 }
 
 /// Decides whether and where the upload of `session` may be published. Writes nothing.

@@ -74,8 +74,8 @@ fn rights_and_leases_count_at_the_new_name() {
     assert_eq!(write(&mut group), ["E_LEASED"; 3]);
     let asked =
         wire::MountWrite { target: Some(group.target("/ada/d/f", CHOSEN)), in_place: true, ..Default::default() };
-    let at = group.context();
-    let limits = mount_upload::size_limits(at, group.as_caller("bob"), group.place("/ada/d/f").as_ref(), &asked, 0);
+    let request = wire::LookupRequest { place: group.place("/ada/d/f"), ..Default::default() };
+    let limits = mount_upload::size_limits(group.context(), group.as_caller("bob"), &request, &asked);
     assert_eq!(code(limits), "E_LEASED");
 }
 

@@ -1,12 +1,12 @@
 //! The changes of mounts in directories that have a quota.
 
 mod model;
+mod space;
 
 use proto::rights::Rights;
 
 use super::*;
 use crate::machine::fixture::ok;
-use crate::mounts::read::space;
 use crate::quotas::tests::with_project;
 use crate::uploads::apply::mount_upload;
 
@@ -51,9 +51,10 @@ fn growth_through_another_name_counts_for_each_name_in_the_directory() {
     ok(group.link(SHARED, "/ada/x", "/ada/p/b"));
     let target = Some(group.target("/ada/x", group.shared_number("/ada/x")));
     let write = wire::MountWrite { target, in_place: true, ..Default::default() };
-    let place = group.place("/ada/x");
-    let limits = mount_upload::size_limits(group.context(), group.as_caller("ada"), place.as_ref(), &write, 0);
-    assert_eq!(limits.unwrap().quota_bytes, Some(20));
+    let request = wire::LookupRequest { place: group.place("/ada/x"), size_bytes: 21, ..Default::default() };
+    let limits = mount_upload::size_limits(group.context(), group.as_caller("ada"), &request, &write).unwrap();
+    assert_eq!(limits.quota_bytes, Some(20));
+    assert_eq!(limits.refusal, "cannot add 22 B: the quota of directory /ada/p (100 B) has room for 20 B");
     assert_eq!([11, 10].map(|size| append(&mut group, "/ada/x", size)), ["E_QUOTA", "ok"]);
 
     for path in ["/ada/x", "/ada/p/a", "/ada/p/b"] {
@@ -77,15 +78,21 @@ fn member_can_neither_remove_nor_replace_the_limited_directory() {
 }
 
 #[test]
-fn free_space_is_the_tightest_room_above_the_directory() {
+fn acknowledged_move_passes_a_quota_only_within_the_lease() {
     let mut group = with_project();
-    ok(group.make_directory("ada", "/ada/p/d"));
-    ok(group.set_path_quota("ada", "/ada/p/d", Some(500), Some(3)));
-    group.grant("ada", "/ada/p/d", "bob", Rights::ALL);
-    let directory = group.inode("/ada/p/d").number;
-    for user in ["ada", "bob"] {
-        let request = wire::GetSpaceRequest { directory, ..Default::default() };
-        let space = space::of_directory(group.context(), group.as_caller(user), request).unwrap().space;
-        assert_eq!((space.free_bytes, space.free_entries), (40, 3), "{user}");
+    for path in ["/ada/x", "/ada/y"] {
+        ok(group.try_put("ada", path, 41));
     }
+    let move_in = |group: &mut TestGroup, writer, name: &str, is_acknowledged| {
+        let from = group.place(&format!("/ada/{name}"));
+        let to = group.place(&format!("/ada/p/{name}"));
+        group.act(writer, Action::Rename(wire::Rename { from, to, is_acknowledged, ..Default::default() }))
+    };
+    assert_eq!(move_in(&mut group, SHARED, "x", true), "E_QUOTA");
+    group.mount(HOLDER, Step::Begin, "/ada/p");
+    assert_eq!(move_in(&mut group, HOLDER, "x", true), "E_QUOTA");
+    group.mount(HOLDER, Step::End, "/ada/p");
+    group.mount(HOLDER, Step::Begin, "/ada");
+    assert_eq!(move_in(&mut group, HOLDER, "x", true), "ok");
+    assert_eq!(move_in(&mut group, HOLDER, "y", false), "E_QUOTA");
 }

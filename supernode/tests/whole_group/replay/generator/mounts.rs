@@ -82,6 +82,7 @@ fn description(draw: &Draw) -> wire::MountDescription {
         unsaved: draw.maybe(5, Default::default),
         lock,
         lock_epoch: draw.chance(3).into(),
+        quota_refusal: draw.maybe(3, || "cannot add 1 file".to_owned()).unwrap_or_default(),
         ..Default::default()
     }
 }
@@ -203,6 +204,7 @@ fn action(draw: &Draw) -> Action {
                 if_absent: draw.chance(25),
                 replaced: disposal(draw, to),
                 expected: expected(draw, to),
+                is_acknowledged: draw.chance(10),
             })
         }
         11..13 => Action::Remove(wire::Remove {
