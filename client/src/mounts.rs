@@ -42,12 +42,12 @@ impl<'a> Mounts<'a> {
 
     /// Returns the space that writes to the directory with this inode number may use.
     pub fn space(self, directory: u64) -> Reply<'a, wire::Space> {
-        self.space_up_to(directory, 0)
+        self.space_with(wire::GetSpaceRequest { directory, ..Default::default() })
     }
 
-    /// Like [`Mounts::space`], but cheaper: a room of more than `wanted_bytes` may be understated.
-    pub fn space_up_to(self, directory: u64, wanted_bytes: u64) -> Reply<'a, wire::Space> {
-        Box::pin(self.0.read("get space", wire::GetSpaceRequest { directory, wanted_bytes }))
+    /// Like [`Mounts::space`], with all options.
+    pub fn space_with(self, request: wire::GetSpaceRequest) -> Reply<'a, wire::Space> {
+        Box::pin(self.0.read("get space", request))
     }
 
     /// Registers, renews or removes a mount. From then on, the load of this client counts for that mount.
@@ -170,6 +170,11 @@ impl<'a> Mounts<'a> {
 
     /// Whether the supernodes accept `SetLock.new_epoch` and `SetAttributes.incomplete_digest`, as last reported.
     pub fn fences_writes(self) -> bool {
+        self.0.0.has_seen_new_level()
+    }
+
+    /// Whether the supernodes accept `Rename.is_acknowledged` and `MountDescription.quota_refusal`, as last reported.
+    pub fn limits_directories(self) -> bool {
         self.0.0.has_seen_new_level()
     }
 

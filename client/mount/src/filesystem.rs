@@ -18,6 +18,7 @@ use crate::recovery::Recovery;
 use crate::registration::Registration;
 use crate::report::Space;
 use crate::servers::Servers;
+use crate::state::node::NodeId;
 use crate::state::reliance::SessionId;
 use crate::unix_users::UnixUsers;
 
@@ -86,9 +87,14 @@ impl Filesystem {
         self.servers.wait_patiently(work, || self.context.counts.lock().uploaded_bytes)
     }
 
-    /// The answer to `statfs`.
+    /// The answer to `statfs` for the mounted directory.
     pub async fn space(&self) -> Result<Space> {
-        self.publisher.space().await
+        self.space_at(NodeId::ROOT).await
+    }
+
+    /// The answer to `statfs` for any node. The quotas above it count.
+    pub async fn space_at(&self, id: NodeId) -> Result<Space> {
+        self.publisher.space(id).await
     }
 
     /// `fsync` of a directory: waits until all names and all closed files are published. Fails if a file was refused

@@ -11,7 +11,7 @@ use client::disk_cache::DiskCache;
 use common::random::Random;
 use common::time::Clock;
 use futures::future::BoxFuture;
-use proto::mounts::v1 as wire;
+use proto::mounts::{RENEWALS_PER_LEASE, v1 as wire};
 
 use crate::context::Context;
 use crate::data::staging::Staging;
@@ -28,7 +28,6 @@ use crate::state::delegations::Moment;
 use crate::state::policy::Policy;
 use crate::state::tree::Tree;
 
-const RENEWALS_PER_LEASE: u32 = 6;
 const PRUNE_PERIOD: Duration = Duration::from_secs(1);
 
 impl Filesystem {
@@ -58,14 +57,15 @@ impl Filesystem {
             let mut reply =
                 client.mounts().register(register_request(id, &options, wire::Step::Begin, 0, &cache, unsaved)).await?;
             let root = Found::from(reply.root.take().unwrap_or_default()).into_node(clock.now());
-            let lease =
-                options.exclusive.then_some(if reply.has_rules { Policy::WriteThrough } else { Policy::WriteBack });
+            let has_rules = reply.has_rules && !reply.has_only_quotas;
+            let lease = options.exclusive.then_some(if has_rules { Policy::WriteThrough } else { Policy::WriteBack });
             let mut tree =
                 Tree::new(root, options.path.clone(), options.owner, options.umask, lease, options.cache_ttl);
             tree.owner_override = options.owner_override;
             let staging_file = options.staging_directory.join(format!("staging-{id:016x}"));
             let staging = Staging::new(staging_file, options.memory_bytes_max.get(), options.staging_bytes_max.get());
             let context = Arc::new(Context::new(options, clock, random, staging, tree));
+            context.state().budgets.follow_changes(reply.quota_changes);
             let servers = Arc::new(Servers::new(&context, id, client, cache));
             let lease_period = Duration::from_millis(reply.lease_millis);
             let registration = Arc::new(Registration::new(&context, &servers, &reply, sent));

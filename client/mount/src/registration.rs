@@ -83,12 +83,16 @@ impl Registration {
         let unsaved = list_unsaved(options.recovery_directory.clone()).await;
         let staged_bytes = staging.memory_bytes() + staging.disk_bytes();
         let request = register_request(*id, options, wire::Step::Renew, staged_bytes, cache, unsaved);
-        let request = wire::RegisterRequest { closed_removals, ..request };
+        let mut request = wire::RegisterRequest { closed_removals, ..request };
+        if let Some(mount) = request.mount.as_mut().filter(|_| client.mounts().limits_directories()) {
+            mount.quota_refusal = self.context.quota_refusal.describe();
+        }
         let attempt = || {
             let sent = self.context.moment();
             client.mounts().register(request.clone()).map_ok(move |reply| (sent, reply)).boxed()
         };
         let (sent, reply) = self.servers.call(attempt).await?;
+        self.context.state().budgets.follow_changes(reply.quota_changes);
         self.loss_changes.send_replace(reply.loss_changes);
         self.names_revision.send_replace(reply.unix_names_revision);
         self.validity.lock().record_renewal(sent, self.context.moment());

@@ -23,6 +23,7 @@ mod lost_locks;
 mod merges;
 mod model;
 mod names;
+mod quotas;
 mod read_ahead;
 mod read_locks;
 mod refusals;

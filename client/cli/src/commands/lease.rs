@@ -73,6 +73,7 @@ pub(crate) struct Row {
     unsaved_files: u64,
     unsaved_paths: Vec<String>,
     recovery_directory: Option<String>,
+    quota_refusal: Option<String>,
     silent_millis: u64,
     live: bool,
 }
@@ -124,6 +125,7 @@ impl From<MountStatus> for Row {
             unsaved_files: unsaved.count,
             unsaved_paths: unsaved.paths,
             recovery_directory: (unsaved.count > 0).then_some(unsaved.directory),
+            quota_refusal: Some(mount.quota_refusal).filter(|message| !message.is_empty()),
             silent_millis: status.silent_millis,
             live: status.live,
         }
@@ -207,6 +209,14 @@ pub(crate) fn cache_lines(rows: &[Row]) -> Vec<String> {
         format!("  disk cache of mount {}: {used} of {limit} used, {hits} of hits, {misses} of misses", row.id)
     };
     rows.iter().filter(|row| row.cache_bytes_max > 0).map(describe).collect()
+}
+
+/// Says why quotas have recently refused the changes of mounts.
+pub(crate) fn refusal_lines(console: &Console, rows: &[Row]) -> Vec<String> {
+    let describe = |row: &Row| {
+        Some(format!("  mount {} has hit a quota: {}", row.id, console.name_out(row.quota_refusal.as_ref()?)))
+    };
+    rows.iter().filter_map(describe).collect()
 }
 
 /// Names the files in the recovery directories of the mounts.

@@ -221,6 +221,7 @@ fn mount_lines(console: &Console, mounts: &[lease::Row]) -> Vec<String> {
     lines.extend(lease::table(console, shown, "  "));
     lines.extend((!rest.is_empty()).then(|| format!("  and {} more: see `dbfs lease list`", rest.len())));
     lines.extend(lease::cache_lines(shown));
+    lines.extend(lease::refusal_lines(console, shown));
     lines.extend(lease::unsaved_lines(console, mounts));
     lines
 }

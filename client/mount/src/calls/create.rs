@@ -16,6 +16,8 @@ use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::save::Occasion;
 use crate::state::State;
+use crate::state::budgets::Amount;
+use crate::state::claims::Claim;
 use crate::state::handles::{CreatedFile, OpenFile, OpenMode};
 use crate::state::node::{Entry, EntryName, Link, Location, Node, NodeId};
 use crate::state::queue::ENTRIES_PER_CHANGE;
@@ -113,6 +115,8 @@ impl Filesystem {
                 return Err(Error::EXISTS);
             }
         }
+        let amount = if new.kind == Kind::Directory { Amount::default() } else { Amount::file(new.link.len() as u64) };
+        let _room = self.publisher.claim_room(Claim::Name { to: parent, from: None, amount }).await?;
         let (mut node, location) = {
             let state = &mut *self.context.state_to_change(parent)?;
             let (node, location) = self.new_node(state, parent, name, new)?;

@@ -7,11 +7,14 @@ use proto::mounts::LINKS_MAX;
 use super::lookup::check_name;
 use super::name_change::{ChangedNodes, NameChange, Route};
 use crate::attributes::Kind;
+use crate::context::quotas::Reservation;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::links::link_action;
 use crate::publish::save::Occasion;
 use crate::state::State;
+use crate::state::budgets::Amount;
+use crate::state::claims::Claim;
 use crate::state::node::{Entry, EntryName, Link, NodeId};
 use crate::state::queue::ENTRIES_PER_CHANGE;
 use crate::state::write_state::WriteState;
@@ -28,8 +31,11 @@ impl Filesystem {
             if self.names.find(to.parent, &to.name).await?.is_some() {
                 return Err(Error::EXISTS);
             }
+        }
+        let _room = self.claim_room_for_link(id, to).await?;
+        if admission.route == Route::Queued {
             let state = &mut *self.context.writable_state()?;
-            if may_queue_link(state, id)? && change.route(state) == Route::Queued {
+            if may_queue_link(state, id, to)? && change.route(state) == Route::Queued {
                 return self.queue_link(state, id, to);
             }
         }
@@ -62,6 +68,11 @@ impl Filesystem {
             node if node.is_in_snapshot => Err(Error::new(Errno::XDEV, "the file is in a snapshot")),
             _ => Ok(()),
         }
+    }
+
+    async fn claim_room_for_link(&self, id: NodeId, to: &EntryName) -> Result<Option<Reservation>> {
+        let amount = Amount::file(self.context.working_state()?.tree.file(id)?.content().size);
+        self.publisher.claim_room(Claim::Name { to: to.parent, from: None, amount }).await
     }
 
     fn queue_link(&self, state: &mut State, id: NodeId, to: &EntryName) -> Result<Entry> {
@@ -97,8 +108,13 @@ impl Filesystem {
     }
 }
 
-/// Whether the mount knows of no reason for the supernodes to refuse a link to the file.
-fn may_queue_link(state: &mut State, id: NodeId) -> Result<bool> {
+/// Whether the mount knows of no reason for the supernodes to refuse the link `to` the file.
+fn may_queue_link(state: &mut State, id: NodeId, to: &EntryName) -> Result<bool> {
+    // The removal of the first name would turn the link into a queued move.
+    let from = state.tree.node(id)?.parent;
+    if state.enters_quota(Some(from), to.parent) {
+        return Ok(false);
+    }
     let room = state.queue.room_in_quota();
     let node = state.tree.node(id)?;
     let may_have_name = node.link == Link::Linked && node.name_count() < LINKS_MAX;

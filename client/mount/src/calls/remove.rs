@@ -99,6 +99,7 @@ impl Filesystem {
                     from: Some(state.tree.place(parent, name)?),
                     to: Some(state.tree.place(to.parent, &to.name)?),
                     expected: queued_condition(state, None),
+                    is_acknowledged: self.may_meet_unknown_quota(state, parent, to.parent),
                     ..wire::Rename::default()
                 }),
                 None => Action::Remove(wire::Remove {

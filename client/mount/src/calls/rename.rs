@@ -10,10 +10,13 @@ use super::lookup::check_name;
 use super::name_change::{ChangedNodes, NameChange, Route};
 use super::remove::{is_version_unknown, queued_condition};
 use crate::attributes::Kind;
+use crate::context::quotas::Reservation;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::save::Occasion;
 use crate::state::State;
+use crate::state::budgets::Amount;
+use crate::state::claims::Claim;
 use crate::state::file::{File, StoredVersion};
 use crate::state::node::{EntryName, NodeId};
 use crate::state::unsent::Subject;
@@ -55,6 +58,7 @@ impl Filesystem {
     async fn move_entry(&self, it: Move<'_>, target_queues: bool) -> Result<()> {
         let Move { id, from, to, replaced, .. } = it;
         let is_file = self.context.state().tree.node(id)?.kind != Kind::Directory;
+        let _room = if from.parent == to.parent { None } else { Box::pin(self.claim_room_for_move(it)).await? };
         if is_file && target_queues && self.queue_move(it).await? {
             return Ok(());
         }
@@ -86,7 +90,47 @@ impl Filesystem {
         let names_left = sent.outcome?.other_names;
         let state = &mut *self.context.state();
         self.check_names_left(state, replaced, names_left);
+        if !is_file && from.parent != to.parent {
+            state.budgets.record_directory_move();
+        }
         self.move_node(state, it, names_left, sent.time)
+    }
+
+    /// Checks a move to another directory against the quotas that it enters. The supernodes would overlook the changes
+    /// that are not stored yet, both in the moved entry and at its destination.
+    async fn claim_room_for_move(&self, it: Move<'_>) -> Result<Option<Reservation>> {
+        let Move { id, from, to, replaced, .. } = it;
+        let (must_ask_at_destination, must_measure) = {
+            let state = &mut *self.context.working_state()?;
+            if !state.budgets.may_limit_directories() {
+                return Ok(None);
+            }
+            let knows_quotas = state.tree.policy(to.parent).defers_creation();
+            let must_ask = !knows_quotas && !state.unsent_growth(id).is_zero();
+            // A directory may bring quotas along.
+            let joins_delegation = knows_quotas && !state.tree.common_policy(id, [to.parent]).defers_creation();
+            let is_concerned = must_ask || joins_delegation || state.enters_quota(Some(from.parent), to.parent);
+            (must_ask, is_concerned && state.tree.node(id)?.kind == Kind::Directory)
+        };
+        if must_ask_at_destination {
+            self.publisher.ask_for_quotas(to.parent, 0, false).await;
+        }
+        let mut amount = Amount::default();
+        if must_measure {
+            self.context.drain().await?;
+            let stored = self.publisher.ask_for_quotas(id, 0, true).await.unwrap_or_default();
+            let unsent = self.context.state().unsent_growth(id);
+            amount = Amount { bytes: stored.used_bytes, files: stored.used_files }.plus(unsent);
+        }
+        let of_file = |id| self.context.state().tree.file(id).map(|file| Amount::file(file.content().size)).ok();
+        let amount = of_file(id).unwrap_or(amount).minus(replaced.and_then(of_file).unwrap_or_default());
+        self.publisher.claim_room(Claim::Name { to: to.parent, from: Some(from.parent), amount }).await
+    }
+
+    /// Whether a queued move between these directories needs `Rename.is_acknowledged`. A new quota recalls a
+    /// delegation, but not a lease.
+    pub(super) fn may_meet_unknown_quota(&self, state: &State, from: NodeId, to: NodeId) -> bool {
+        from != to && state.tree.is_leased() && self.servers.client.mounts().limits_directories()
     }
 
     /// Returns false if the move must be sent at once.
@@ -122,7 +166,8 @@ impl Filesystem {
         let time = self.context.next_time();
         let expected = queued_condition(state, it.replaced);
         if state.tree.file(it.id)?.stored.exists() {
-            let action = Action::Rename(wire::Rename { expected, ..move_request(state, it)? });
+            let is_acknowledged = self.may_meet_unknown_quota(state, it.from.parent, it.to.parent);
+            let action = Action::Rename(wire::Rename { expected, is_acknowledged, ..move_request(state, it)? });
             self.log_departure(state, it.from, time, action)?;
             state.queue.remember_move(it.id, it.from);
         } else {
@@ -188,7 +233,7 @@ fn move_request(state: &mut State, it: Move<'_>) -> Result<wire::Rename> {
     let replaced = it.replaced.and_then(|id| state.tree.file(id).ok()).map(File::disposal_to_send);
     let from = state.tree.place(it.from.parent, &it.from.name)?;
     let to = state.tree.place(it.to.parent, &it.to.name)?;
-    Ok(wire::Rename { from: Some(from), to: Some(to), if_absent: !it.may_replace, replaced, expected: None })
+    Ok(wire::Rename { from: Some(from), to: Some(to), if_absent: !it.may_replace, replaced, ..wire::Rename::default() })
 }
 
 /// The first publication of the file `id` replaces the stored version of `replaced`.
@@ -203,7 +248,11 @@ fn inherit_version(state: &mut State, id: NodeId, replaced: NodeId) -> Result<()
 
 fn may_queue(state: &mut State, it: Move<'_>) -> bool {
     let others = it.replaced.into_iter().chain([it.from.parent, it.to.parent]);
+    let is_stored = state.tree.file(it.id).is_ok_and(|file| file.stored.exists());
+    // Only the supernodes can promise that a stored file fits under another quota.
+    let needs_room = is_stored && state.enters_quota(Some(it.from.parent), it.to.parent);
     state.tree.common_policy(it.id, others).queues_changes()
+        && !needs_room
         && !it.replaced.is_some_and(|id| is_version_unknown(state, id) || state.must_send_before_removal(id))
         && !state.must_send_before_submission(it.id)
 }

@@ -29,6 +29,7 @@ impl Filesystem {
             self.publisher.store_appends(id).await?;
             if !is_through_handle {
                 self.names.require_current_name(id).await?;
+                self.files.check_extension_by_name(id, size).await?;
             } else if size == 0 {
                 self.refresh_if_empty(id).await?;
             } else {

@@ -5,6 +5,7 @@
 
 pub(crate) mod changes;
 mod policy;
+pub(crate) mod quotas;
 mod removals;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,6 +23,7 @@ use crate::kernel::{KernelCache, NoKernel};
 use crate::options::Options;
 use crate::report::Statistics;
 use crate::state::State;
+use crate::state::budgets::Budgets;
 use crate::state::delegations::Moment;
 use crate::state::handles::Handles;
 use crate::state::node::{EntryName, NodeId};
@@ -38,6 +40,7 @@ pub(crate) struct Context {
     pub(crate) tasks: Tasks,
     pub(crate) counts: Mutex<Statistics>,
     pub(crate) closed_removals: removals::ClosedRemovals,
+    pub(crate) quota_refusal: quotas::LastRefusal,
     state: Mutex<State>,
     /// The changes that calls are about to make.
     announced: Mutex<Vec<Subject>>,
@@ -62,12 +65,18 @@ impl Context {
         Self {
             options,
             closed_removals: removals::ClosedRemovals::new(clock.clone()),
+            quota_refusal: quotas::LastRefusal::new(clock.clone()),
             clock,
             random,
             staging,
             tasks: Tasks::new(),
             counts: Mutex::default(),
-            state: Mutex::new(State { tree, handles: Handles::default(), queue: Queue::default() }),
+            state: Mutex::new(State {
+                tree,
+                handles: Handles::default(),
+                queue: Queue::default(),
+                budgets: Budgets::default(),
+            }),
             announced: Mutex::default(),
             changed: Notify::new(),
             kernel: OnceLock::new(),

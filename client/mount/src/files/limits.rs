@@ -1,27 +1,25 @@
 //! Refuses a `write` whose publication the supernodes would refuse. Most programs ignore an error from `close`.
 //!
-//! Invariant: only a fresh answer about the file itself refuses a write. A cached answer, or none, only admits writes,
-//! and the recovery directory gets those that were admitted wrongly (P15).
-
-use std::time::Duration;
+//! A write passes two checks: the limits of its file alone, and the room that the mount's other unsent changes leave
+//! (`publish/quotas.rs`).
+//!
+//! Invariant: only a fresh answer refuses a write. A cached answer, or none, only admits writes, and the recovery
+//! directory gets those that were admitted wrongly (P15).
 
 use proto::metadata::MODIFIED_NANOS;
 use proto::mounts::v1 as wire;
 
 use super::OpenFiles;
 use crate::error::{Errno, Error, Result};
+use crate::publish::quotas::WANTED_ROOM_BYTES;
 use crate::publish::save::room_for_file;
-use crate::publish::space::WANTED_ROOM_BYTES;
 use crate::state::State;
+use crate::state::budgets::ANSWER_LIFETIME;
+use crate::state::claims::Claim;
 use crate::state::file::RefusedWrite;
+use crate::state::growth::Allowance;
 use crate::state::handles::HandleId;
-use crate::state::node::{Allowance, Link, NodeId};
-use crate::state::tree::Tree;
-
-/// How long an answer admits further writes in the same directory.
-const ANSWER_LIFETIME: Duration = Duration::from_secs(1);
-/// A write waits for an answer for the outage timeout divided by this value.
-const WAITS_PER_OUTAGE: u32 = 20;
+use crate::state::node::{Link, NodeId};
 
 impl OpenFiles {
     /// Fails if the file could not be stored after a write of `length` bytes at `offset`, or with `None` at the end.
@@ -31,12 +29,13 @@ impl OpenFiles {
             let open = state.handles.file(handle)?;
             let file = state.tree.file(open.id)?;
             file.check_not_fenced()?;
-            (open, file.growth.unfinished_until)
+            let unfinished_until = file.growth.unfinished_until;
+            (open, unfinished_until.filter(|_| !state.tree.is_leased()))
         };
         let id = open.id;
         match offset {
             Some(_) => self.publisher.store_appends(id).await?,
-            // The rest of an append shares the fate of its beginning.
+            // Where other clients append too, the rest of an append shares the fate of its beginning.
             None if unfinished_until.is_some_and(|until| self.context.now() < until) => return Ok(()),
             None => {}
         }
@@ -52,94 +51,129 @@ impl OpenFiles {
         if grows { self.check_growth(id, |_| size).await } else { Ok(()) }
     }
 
+    /// Like [`OpenFiles::check_extension`], for `truncate`. That call publishes the file, and learns of other refusals.
+    pub(crate) async fn check_extension_by_name(&self, id: NodeId, size: u64) -> Result<()> {
+        drop(self.context.state_to_change(id)?);
+        self.publisher.claim_room(Claim::Size { id, size }).await.map(drop)
+    }
+
     /// `end_of_change` gets the size of the file.
     async fn check_growth(&self, id: NodeId, end_of_change: impl FnOnce(u64) -> u64) -> Result<()> {
-        let size = {
+        let (size, is_admitted) = {
             let state = &mut *self.context.writable_state()?;
             let file = state.tree.file(id)?;
             let before = file.content().size;
             // Programs overlook a short write. The next one must fail too, unless the refused bytes fit by now.
             let size_min = file.blocking_write().map_or(before, |refused| refused.size);
             let size = end_of_change(before).max(size_min);
-            if self.admit_locally(state, id, size, size - before)? {
-                return Ok(());
-            }
-            size
+            (size, self.admit_locally(state, id, size, size - before)?)
         };
-        let outage = self.context.options.outage_timeout;
+        let checked = async {
+            if !is_admitted {
+                Box::pin(self.renew_allowance(id, size)).await?;
+            }
+            self.publisher.claim_room(Claim::Size { id, size }).await.map(drop)
+        };
+        match checked.await {
+            Ok(()) => Ok(()),
+            Err(error) => Box::pin(self.refuse_write(id, size, error)).await,
+        }
+    }
+
+    /// Asks whether the file alone may reach `size`.
+    async fn renew_allowance(&self, id: NodeId, size: u64) -> Result<()> {
         let ask = async {
             self.context.drain().await?;
-            self.servers
-                .ask_for_limits(self.publisher.expected_target(id)?, size.saturating_add(WANTED_ROOM_BYTES))
-                .await
-        };
-        let answer = self.context.clock.timeout(outage / WAITS_PER_OUTAGE, Box::pin(ask)).await;
-        let until = self.context.now() + if answer.is_some() { ANSWER_LIFETIME } else { outage / 2 };
-        let limits = match answer {
-            Some(Ok(limits)) => check_size(size, &limits).map(|()| limits),
-            Some(Err(error)) if matches!(error.errno, Errno::ACCESS | Errno::PERM | Errno::BUSY) => Err(error),
-            Some(Err(_)) | None => Ok(wire::SizeLimits::default()),
-        };
-        // The refused file stays empty, as it does without a delegation.
-        if limits.is_err() && !self.context.policy(id).queues_changes() {
-            Box::pin(self.publisher.store_creations([id])).await?;
-        }
-        let tree = &mut self.context.writable_state()?.tree;
-        let parent = allowance_holder(tree, id)?;
-        let limits = match limits {
-            Ok(limits) => limits,
-            Err(error) => {
-                let node = tree.node(id)?;
-                node.file()?.refused_write = Some(RefusedWrite { error: error.clone(), size, is_waived: false });
-                // The truncation of an empty file has changed only its time, which the stored file keeps too.
-                if !node.has_unpublished_content() {
-                    node.pending.remove(MODIFIED_NANOS);
-                }
-                return Err(error);
+            let target = self.publisher.expected_target(id)?;
+            let inquiry = {
+                let state = &mut *self.context.working_state()?;
+                let parent = state.tree.node(id)?.parent;
+                state.begin_inquiry(parent, false)
+            };
+            let limits = self.servers.ask_for_limits(target, size, size.saturating_add(WANTED_ROOM_BYTES)).await?;
+            if let Some(quotas) = &limits.quotas {
+                self.context.state().absorb_quotas(&inquiry, quotas, self.context.now());
             }
+            Ok::<_, Error>(limits)
         };
-        let growth_bytes = limits.quota_bytes.unwrap_or(u64::MAX).saturating_sub(size);
-        if let Ok(directory) = tree.directory(parent) {
-            directory.allowance =
-                Allowance { until, growth_bytes, file_bytes_max: limits.file_bytes.unwrap_or(u64::MAX) };
+        let answer = self.context.clock.timeout(self.publisher.answer_wait(), Box::pin(ask)).await;
+        let lifetime = if answer.is_some() { ANSWER_LIFETIME } else { self.context.options.outage_timeout / 2 };
+        let limits = match answer {
+            Some(Ok(limits)) => self.check_size(size, &limits).map(|()| limits)?,
+            Some(Err(error)) if matches!(error.errno, Errno::ACCESS | Errno::PERM | Errno::BUSY) => return Err(error),
+            Some(Err(_)) | None => wire::SizeLimits::default(),
+        };
+        let state = &mut *self.context.writable_state()?;
+        let renewed = Allowance {
+            until: self.context.now() + lifetime,
+            revision: state.budgets.revision(),
+            growth_bytes: limits.quota_bytes.unwrap_or(u64::MAX).saturating_sub(size),
+            file_bytes_max: limits.file_bytes.unwrap_or(u64::MAX),
+        };
+        if let Some(allowance) = allowance(state, id)? {
+            *allowance = renewed;
         }
         Ok(())
     }
 
-    /// Whether the file may reach `size` without a request. Charges the `growth` to its directory's allowance.
+    /// Records that the file could not reach `size`, and fails with `error`.
+    async fn refuse_write(&self, id: NodeId, size: u64, error: Error) -> Result<()> {
+        // The refused file stays empty, as it does without a delegation.
+        if !self.context.policy(id).queues_changes() {
+            self.publisher.store_creations([id]).await?;
+        }
+        let tree = &mut self.context.writable_state()?.tree;
+        let node = tree.node(id)?;
+        node.file()?.refused_write = Some(RefusedWrite { error: error.clone(), size, is_waived: false });
+        // The truncation of an empty file has changed only its time, which the stored file keeps too.
+        if !node.has_unpublished_content() {
+            node.pending.remove(MODIFIED_NANOS);
+        }
+        Err(error)
+    }
+
+    /// Whether the file alone may reach `size` without a request. Charges the `growth` to its allowance.
     fn admit_locally(&self, state: &mut State, id: NodeId, size: u64, growth: u64) -> Result<bool> {
         let fits_into_queue = state.tree.policy(id).queues_changes() && size <= room_for_file(state, id);
+        let revision = state.budgets.revision();
         let node = state.tree.node(id)?;
         // The limit depends on the stored version, which a publication in flight is about to replace.
         if fits_into_queue || node.link == Link::Removed || node.changes_in_flight > 0 {
             return Ok(true);
         }
         let growth = growth.saturating_mul(node.name_count().into());
-        let parent = allowance_holder(&mut state.tree, id)?;
-        let Ok(allowance) = state.tree.directory(parent).map(|it| &mut it.allowance) else { return Ok(true) };
+        let Some(allowance) = allowance(state, id)? else { return Ok(true) };
         let fits = self.context.now() < allowance.until
+            && allowance.revision == revision
             && size <= allowance.file_bytes_max
             && growth <= allowance.growth_bytes;
         allowance.growth_bytes = allowance.growth_bytes.saturating_sub(growth);
         Ok(fits)
     }
+
+    fn check_size(&self, size: u64, limits: &wire::SizeLimits) -> Result<()> {
+        if let Some(max) = limits.file_bytes.filter(|max| size > *max) {
+            let reason = format!("the file would have {size} bytes, but the bucket allows {max}");
+            return Err(Error::formatted(Errno::FBIG, reason));
+        }
+        let Some(max) = limits.quota_bytes.filter(|max| size > *max) else { return Ok(()) };
+        // Supernodes of release 0.4.0 give no reason.
+        let reason = Some(limits.refusal.clone()).filter(|reason| !reason.is_empty());
+        let plain = || format!("the file would have {size} bytes, but the quota leaves {max}");
+        Err(self.publisher.refuse_for_quota(reason.unwrap_or_else(plain)))
+    }
 }
 
-/// The directory whose allowance applies to the file. Rights and rules are the same wherever creations are deferred.
-fn allowance_holder(tree: &mut Tree, id: NodeId) -> Result<NodeId> {
+/// The allowance that applies to the file, if its directory is in memory. Rights and rules are the same wherever
+/// creations are deferred, and the budgets know the quotas there.
+fn allowance(state: &mut State, id: NodeId) -> Result<Option<&mut Allowance>> {
+    let tree = &mut state.tree;
+    if state.budgets.may_limit_directories() && tree.node(id)?.name_count() > 1 {
+        let own: &mut Allowance = tree.file(id)?.growth.own_allowance.get_or_insert_default();
+        return Ok(Some(own));
+    }
     let delegation = tree.delegation_of(id).and_then(|it| tree.delegations.get(it));
     let root = delegation.filter(|it| it.policy.defers_creation()).map(|it| it.root);
-    Ok(root.unwrap_or(tree.node(id)?.parent))
-}
-
-fn check_size(size: u64, limits: &wire::SizeLimits) -> Result<()> {
-    if let Some(max) = limits.file_bytes.filter(|max| size > *max) {
-        let reason = format!("the file would have {size} bytes, but the bucket allows {max}");
-        return Err(Error::formatted(Errno::FBIG, reason));
-    }
-    if let Some(max) = limits.quota_bytes.filter(|max| size > *max) {
-        let reason = format!("the file would have {size} bytes, but the quota leaves {max}");
-        return Err(Error::formatted(Errno::DQUOT, reason));
-    }
-    Ok(())
+    let holder = root.unwrap_or(tree.node(id)?.parent);
+    Ok(tree.directory(holder).ok().map(|directory| &mut directory.allowance))
 }

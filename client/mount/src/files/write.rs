@@ -45,6 +45,7 @@ impl OpenFiles {
         let OpenFile { id, session, .. } = state.handles.file(handle)?;
         let time = self.context.next_time();
         let node = state.tree.node(id)?;
+        node.file()?.growth.admitted_size = 0;
         let offset = offset.unwrap_or(node.file()?.content().size);
         if offset.saturating_add(bytes.len() as u64) > FILE_BYTES_MAX {
             return Err(TOO_LARGE);
@@ -79,6 +80,7 @@ impl OpenFiles {
     }
 
     pub(crate) fn truncate(&self, state: &mut State, id: NodeId, size: u64, session: SessionId) -> Result<()> {
+        state.tree.file(id)?.growth.admitted_size = 0;
         if size > FILE_BYTES_MAX {
             return Err(TOO_LARGE);
         }

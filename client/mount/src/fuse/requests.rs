@@ -467,7 +467,7 @@ impl fuser::Filesystem for Dispatcher {
 
     fn statfs(&self, request: &Request, node: INodeNo, reply: ReplyStatfs) {
         let call = self.begin(request, "statfs", node);
-        self.run(call, Patience::Read, |it| async move { it.space().await }, replies::space(reply));
+        self.run(call, Patience::Read, |it| async move { it.space_at(NodeId(node.0)).await }, replies::space(reply));
     }
 
     fn setxattr(

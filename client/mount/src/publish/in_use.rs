@@ -53,6 +53,8 @@ impl Publisher {
                 }
                 file.lock_number = None;
                 file.refused_write = None;
+                file.growth.admitted_size = 0;
+                file.growth.own_allowance = None;
                 if is_removed {
                     file.reset(Default::default());
                     file.stream.restart();

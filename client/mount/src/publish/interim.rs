@@ -11,8 +11,8 @@ use proto::mounts::v1::change::Action;
 use tokio::sync::Semaphore;
 
 use super::Publisher;
+use super::quotas::WANTED_ROOM_BYTES;
 use super::save::Occasion;
-use super::space::WANTED_ROOM_BYTES;
 use crate::error::Result;
 use crate::state::State;
 use crate::state::file::StoredVersion;
@@ -86,7 +86,7 @@ impl Publisher {
             }
         };
         let target = self.expected_target(id)?;
-        let limits = self.servers.ask_for_limits(target, wanted_bytes).await;
+        let limits = self.servers.ask_for_limits(target, 0, wanted_bytes).await;
         Ok(limits.ok().and_then(|limits| limits.quota_bytes))
     }
 

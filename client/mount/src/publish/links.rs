@@ -8,8 +8,10 @@ use proto::mounts::v1::change::Action;
 
 use super::Publisher;
 use crate::context::changes::ChangeInFlight;
+use crate::context::quotas::Reservation;
 use crate::error::{Errno, Result};
 use crate::state::State;
+use crate::state::budgets::Amount;
 use crate::state::node::{EntryName, Location, NodeId};
 
 pub(super) struct QueuedLink {
@@ -18,6 +20,7 @@ pub(super) struct QueuedLink {
     pub(super) size: u64,
     pub(super) change: wire::Change,
     _in_flight: ChangeInFlight,
+    _room: Option<Reservation>,
 }
 
 pub(crate) fn link_action(state: &mut State, id: NodeId, to: &EntryName) -> Result<Action> {
@@ -40,7 +43,9 @@ impl Publisher {
         name.is_unsent = false;
         let entry = name.entry.clone();
         let change = wire::Change { time_nanos, action: Some(link_action(state, id, &entry).ok()?), lock_epoch: 0 };
-        Some(QueuedLink { id, entry, size, change, _in_flight: self.context.begin_change(state, id) })
+        let charges = state.charges_of_name(entry.parent, Amount::file(size));
+        let _room = self.context.reserve(state, charges);
+        Some(QueuedLink { id, entry, size, change, _in_flight: self.context.begin_change(state, id), _room })
     }
 
     pub(super) async fn send_links(&self, batch: &[QueuedLink]) -> Result<()> {

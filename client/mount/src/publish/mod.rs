@@ -15,8 +15,9 @@ mod stream;
 mod withdrawal;
 
 pub(crate) mod links;
+pub(crate) mod quotas;
 mod rounds;
-pub(crate) mod space;
+mod space;
 mod stalled;
 
 use std::collections::HashMap;

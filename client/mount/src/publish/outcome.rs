@@ -78,6 +78,7 @@ impl Publisher {
     pub(super) fn finish_job(&self, id: NodeId, job: &Job, outcome: Result<Published>) -> Result<()> {
         let state = &mut *self.context.state();
         self.forget_creation(id);
+        state.record_publication(id);
         let number = state.tree.node(id)?.number;
         let file = state.tree.file(id)?;
         let Published { progress, bytes, conflict, failure } = match outcome {

@@ -38,7 +38,7 @@ pub(crate) enum Occasion {
 /// The size up to which new content of the file may be queued. The mount cannot foresee a refusal at another name.
 pub(crate) fn room_for_file(state: &mut State, id: NodeId) -> u64 {
     let has_stored_links = state.tree.node(id).is_ok_and(|it| it.name_count() as usize > 1 + it.unsent_names().count());
-    if has_stored_links { 0 } else { state.queue.room_in_quota() }
+    if has_stored_links || state.is_overdrawn(id) { 0 } else { state.queue.room_in_quota() }
 }
 
 impl Publisher {

@@ -151,6 +151,12 @@ impl Publisher {
             }
             file.has_interim_version()
         };
+        // A draft gets its share of a quota when it is opened, so the queued deletions go first.
+        let parent = self.context.working_state()?.tree.node(id)?.parent;
+        let is_limited = self.context.state().enters_quota(None, parent);
+        if is_limited {
+            self.context.drain().await?;
+        }
         // The draft needs the chunk size and the cluster of the interim version, and its share of the quota.
         let mut target = None;
         if follows_interim {

@@ -108,6 +108,9 @@ impl Servers {
     pub(crate) fn to_error(&self, cause: &client::Error) -> Error {
         let error = Error::from(cause);
         let text = error.reason();
+        if cause.error_code() == ErrorCode::Quota {
+            self.context.quota_refusal.record(text);
+        }
         let has_lost_lease = cause.error_code() == ErrorCode::LeaseLost;
         match error.errno {
             _ if has_lost_lease && self.context.options.exclusive => self.context.fail(text.to_owned(), true),
@@ -184,14 +187,20 @@ impl Servers {
         self.retry(|| async { self.send_one(change.clone()).await?.map_err(|error| self.to_error(&error)) }).await
     }
 
-    /// A limit of more than `wanted_bytes` may be understated.
-    pub(crate) async fn ask_for_limits(&self, target: wire::Target, wanted_bytes: u64) -> Result<wire::SizeLimits> {
+    /// The reply says why a quota would refuse `size_bytes`. A limit of more than `wanted_bytes` may be understated.
+    pub(crate) async fn ask_for_limits(
+        &self,
+        target: wire::Target,
+        size_bytes: u64,
+        wanted_bytes: u64,
+    ) -> Result<wire::SizeLimits> {
         let place = target.place.clone();
         let request = wire::LookupRequest {
             place,
             mount_id: self.id,
             write: Some(self.describe_write(Some(target))),
             wanted_bytes,
+            size_bytes,
             ..Default::default()
         };
         Ok(self.call(|| self.client.mounts().lookup(request.clone())).await?.limits.unwrap_or_default())
@@ -210,7 +219,7 @@ impl Servers {
 
     /// Whether every upload to `target` leaves a version that cannot be deleted.
     pub(crate) async fn keeps_versions(&self, target: &wire::Target) -> Result<bool> {
-        match self.ask_for_limits(target.clone(), 1).await {
+        match self.ask_for_limits(target.clone(), 0, 1).await {
             Err(error) if error.is_outdated() => Ok(false),
             limits => Ok(limits?.keeps_versions),
         }

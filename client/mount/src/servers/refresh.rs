@@ -64,7 +64,9 @@ impl Servers {
         reply: wire::LookupReply,
         asked: Asked,
     ) -> Result<Option<FetchedEntry>> {
-        let tree = &mut self.context.working_state()?.tree;
+        let state = &mut *self.context.working_state()?;
+        state.budgets.follow_changes(reply.quota_changes);
+        let tree = &mut state.tree;
         if tree.is_outdated(parent, asked)? {
             return Ok(None);
         }

@@ -10,6 +10,17 @@ use tokio::sync::Mutex;
 /// even if each has to send the whole file.
 const PAUSE_FACTOR: u32 = 20;
 
+/// The writes that need not ask the supernodes for their limits.
+#[derive(Default)]
+pub(crate) struct Allowance {
+    pub(crate) until: Instant,
+    /// `Budgets::revision` at the time of the answer.
+    pub(crate) revision: u64,
+    /// How much the files may still grow in all.
+    pub(crate) growth_bytes: u64,
+    pub(crate) file_bytes_max: u64,
+}
+
 #[derive(Default)]
 pub(crate) struct Growth {
     /// Since the last `close` or `fsync`, a program has done something else than write at or after the end.
@@ -21,6 +32,10 @@ pub(crate) struct Growth {
     last_duration: Duration,
     /// The size that the quotas allowed before the last interim store. `None` unless the file replaces other content.
     pub(crate) room_bytes: Option<u64>,
+    /// The size for which a call has claimed room, until it has changed the file. Otherwise 0.
+    pub(crate) admitted_size: u64,
+    /// Replaces the directory's allowance if the file has hard links, which other quotas may limit.
+    pub(crate) own_allowance: Option<Box<Allowance>>,
     /// The kernel may have split the last append, and its rest is expected until this time.
     pub(crate) unfinished_until: Option<Instant>,
     /// The kernel may have cached the last page, with zeros after the end of the file.

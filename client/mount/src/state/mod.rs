@@ -1,6 +1,8 @@
 //! The state that calls must read and change together. One mutex guards it, and is never held across an await.
 
+pub(crate) mod budgets;
 mod cached_names;
+pub(crate) mod claims;
 mod coverage;
 pub(crate) mod delegations;
 pub(crate) mod demand;
@@ -24,6 +26,7 @@ pub(crate) mod write_state;
 
 pub(crate) mod absorb;
 
+use budgets::Budgets;
 use handles::Handles;
 use queue::Queue;
 use tree::Tree;
@@ -32,4 +35,5 @@ pub(crate) struct State {
     pub(crate) tree: Tree,
     pub(crate) handles: Handles,
     pub(crate) queue: Queue,
+    pub(crate) budgets: Budgets,
 }

@@ -10,6 +10,7 @@ use proto::mounts::v1 as wire;
 
 use super::demand::{Demand, Scan};
 use super::file::File;
+use super::growth::Allowance;
 use super::policy::DelegationId;
 use super::reliance::Reliance;
 use crate::attributes::{Attributes, Edit, Kind, Properties};
@@ -192,15 +193,6 @@ pub(crate) struct Probe {
     pub(crate) after: String,
     /// The directory's count of evictions at the first page.
     pub(crate) evictions: u64,
-}
-
-/// The writes to the files of a directory that need not ask the supernodes for their limits.
-#[derive(Default)]
-pub(crate) struct Allowance {
-    pub(crate) until: Instant,
-    /// How much the files may still grow in all.
-    pub(crate) growth_bytes: u64,
-    pub(crate) file_bytes_max: u64,
 }
 
 /// Where the servers find a file.

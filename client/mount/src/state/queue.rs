@@ -46,7 +46,7 @@ pub(crate) struct Queue {
     pauses: u32,
     /// The stored files that were moved last, with their former names.
     moves: VecDeque<(NodeId, EntryName)>,
-    /// The last known free space.
+    /// The last known free space, apart from the quotas of directories.
     space: wire::Space,
     /// Wakes the task that sends the rounds.
     queued: Arc<Notify>,
@@ -217,13 +217,14 @@ impl Queue {
         self.ended.send_replace(u64::MAX);
     }
 
-    pub(crate) const fn space(&self) -> wire::Space {
-        self.space
+    pub(crate) const fn space(&self) -> &wire::Space {
+        &self.space
     }
 
-    pub(crate) const fn set_space(&mut self, space: wire::Space) {
+    pub(crate) fn set_space(&mut self, space: wire::Space) {
         // Versioning cannot be turned off, and replies can overtake each other.
-        self.space = wire::Space { keeps_history: self.space.keeps_history || space.keeps_history, ..space };
+        let keeps_history = self.space.keeps_history || space.keeps_history;
+        self.space = wire::Space { keeps_history, quotas: None, ..space };
     }
 
     /// The size of the files that wait for the next round.

@@ -93,6 +93,11 @@ impl Tree {
         self.nodes.len() + self.further_names
     }
 
+    /// The number of components in the path of the mounted directory.
+    pub(super) fn root_depth(&self) -> usize {
+        self.root_path.components().count()
+    }
+
     pub(crate) const fn tick(&self) -> u64 {
         self.tick
     }

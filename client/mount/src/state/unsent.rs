@@ -201,7 +201,8 @@ mod tests {
         tree.node(file).unwrap().set_other_names(1);
         let granted = wire::Delegation { id: 1, kind: wire::DelegationKind::WriteBack.into() };
         let delegation = tree.delegations.insert(granted, root, Moment::default());
-        let mut state = State { tree, handles: Default::default(), queue: Default::default() };
+        let mut state =
+            State { tree, handles: Default::default(), queue: Default::default(), budgets: Default::default() };
         for id in [outside, directory, file] {
             state.queue.add_node(id);
         }
