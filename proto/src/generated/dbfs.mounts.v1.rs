@@ -97,6 +97,9 @@ pub struct LookupRequest {
     /// With `write`. As in GetSpaceRequest.
     #[prost(uint64, tag = "40")]
     pub wanted_bytes: u64,
+    /// With `write`. The size that the file is to have, for `SizeLimits.refusal`.
+    #[prost(uint64, tag = "490")]
+    pub size_bytes: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LookupReply {
@@ -118,11 +121,14 @@ pub struct LookupReply {
     /// The name of `node`, if the request has `number` or `path`.
     #[prost(message, optional, tag = "5")]
     pub place: ::core::option::Option<Place>,
+    /// As `Quotas.changes`. Only for a request with `mount_id` and without `write`.
+    #[prost(uint64, tag = "490")]
+    pub quota_changes: u64,
 }
 /// The sizes above which a version would be refused. Absent: no limit.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SizeLimits {
-    /// With E_QUOTA. For a share link, the whole quota.
+    /// With E_QUOTA. A share link learns none.
     #[prost(uint64, optional, tag = "1")]
     pub quota_bytes: ::core::option::Option<u64>,
     /// With E_FILE_TOO_LARGE.
@@ -131,6 +137,54 @@ pub struct SizeLimits {
     /// The bucket has object lock, so only a patch can supersede a version.
     #[prost(bool, tag = "3")]
     pub keeps_versions: bool,
+    /// The message of E_QUOTA, if `LookupRequest.size_bytes` exceeds `quota_bytes`.
+    #[prost(string, tag = "490")]
+    pub refusal: ::prost::alloc::string::String,
+    /// The quotas above the file's name.
+    #[prost(message, optional, tag = "491")]
+    pub quotas: ::core::option::Option<Quotas>,
+}
+/// The quotas that limit the writes to a directory. Absent for a caller who may not write there, and for a share link.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Quotas {
+    /// Innermost first.
+    #[prost(message, repeated, tag = "1")]
+    pub rooms: ::prost::alloc::vec::Vec<QuotaRoom>,
+    /// How often any quota of a path has been set. While it is 0, no directory has a quota.
+    #[prost(uint64, tag = "2")]
+    pub changes: u64,
+    /// The remaining fields need `GetSpaceRequest.with_tree` and the right `list`.
+    /// The inode numbers of the directories further down that have a quota.
+    #[prost(uint64, repeated, tag = "3")]
+    pub limited_below: ::prost::alloc::vec::Vec<u64>,
+    /// The current files below the directory.
+    #[prost(uint64, tag = "4")]
+    pub used_bytes: u64,
+    #[prost(uint64, tag = "5")]
+    pub used_files: u64,
+}
+/// The room that one limit leaves.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QuotaRoom {
+    /// The inode number of the directory whose tree the limit applies to, and the number of components in its path.
+    #[prost(uint64, tag = "1")]
+    pub directory: u64,
+    #[prost(uint32, tag = "2")]
+    pub depth: u32,
+    /// The limit is on the number of files instead of their bytes.
+    #[prost(bool, tag = "3")]
+    pub counts_files: bool,
+    /// The limit is that of the bucket or of its owner, and also counts versions and the trash.
+    #[prost(bool, tag = "4")]
+    pub counts_versions: bool,
+    #[prost(uint64, tag = "5")]
+    pub left: u64,
+    /// Absent if the caller may not list all that the limit counts.
+    #[prost(uint64, optional, tag = "6")]
+    pub limit: ::core::option::Option<u64>,
+    /// For messages, such as `directory /lab/genome`.
+    #[prost(string, tag = "7")]
+    pub holder: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadDirectoryRequest {
@@ -165,17 +219,24 @@ pub struct GetSpaceRequest {
     /// If not 0, the reply may understate a room of more than this size. That saves counting the trash.
     #[prost(uint64, tag = "2")]
     pub wanted_bytes: u64,
+    /// The caller accounts for `Space.quotas` itself, so the other figures ignore the quotas of directories.
+    #[prost(bool, tag = "490")]
+    pub omits_directory_quotas: bool,
+    /// See Quotas.
+    #[prost(bool, tag = "491")]
+    pub with_tree: bool,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Space {
-    /// The tightest quota that the caller may see, or else the logical capacity of the clusters.
+    /// The quota with the least room, or else the logical capacity of the clusters. If the caller may not see that quota's
+    /// usage, this is the room plus the usage of a directory that she may list.
     #[prost(uint64, tag = "1")]
     pub total_bytes: u64,
     /// The size of the new files that fit. Under a quota, trash that a write may purge counts as free. For a caller who
     /// may write in the directory, every quota counts.
     #[prost(uint64, tag = "2")]
     pub free_bytes: u64,
-    /// The owner's limit on files and directories.
+    /// The owner's limit on files and directories, or a quota of files that has less room.
     #[prost(uint64, tag = "3")]
     pub total_entries: u64,
     #[prost(uint64, tag = "4")]
@@ -183,6 +244,8 @@ pub struct Space {
     /// The bucket has or had versioning, so a mount must send every save, even if a later one is queued too.
     #[prost(bool, tag = "30")]
     pub keeps_history: bool,
+    #[prost(message, optional, tag = "490")]
+    pub quotas: ::core::option::Option<Quotas>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangeFilesRequest {
@@ -412,6 +475,10 @@ pub struct Rename {
     /// Another file at `to` is refused with E_VERSION.
     #[prost(message, optional, tag = "5")]
     pub expected: ::core::option::Option<ExpectedFile>,
+    /// The mount has reported success before it could know of a quota that the file enters. If its lease covers both
+    /// names, no quota refuses the move. Needs feature level 22.
+    #[prost(bool, tag = "490")]
+    pub is_acknowledged: bool,
 }
 /// As unlink(2), or with `is_directory` as rmdir(2).
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -537,8 +604,15 @@ pub struct RegisterReply {
     #[prost(uint64, tag = "2")]
     pub lease_millis: u64,
     /// The bucket has object lock or restricts its files, so changes may be refused for reasons that a mount cannot see.
+    /// For an exclusive mount, a quota below its directory is such a reason too.
     #[prost(bool, tag = "3")]
     pub has_rules: bool,
+    /// `has_rules` is set only because of such quotas, which mounts of release 0.4.0 do not know.
+    #[prost(bool, tag = "490")]
+    pub has_only_quotas: bool,
+    /// As `Quotas.changes`.
+    #[prost(uint64, tag = "491")]
+    pub quota_changes: u64,
     /// Changes whenever any content becomes lost or readable again. A mount then checks the files that it has cached.
     /// Since feature level 22.
     #[prost(uint64, tag = "4")]
@@ -576,6 +650,10 @@ pub struct MountDescription {
     /// Absent if the mount has no disk cache.
     #[prost(message, optional, tag = "10")]
     pub disk_cache: ::core::option::Option<DiskCacheUse>,
+    /// Why a quota has recently refused a change, for display. At most 4096 bytes, without control characters. Needs
+    /// feature level 22.
+    #[prost(string, tag = "490")]
+    pub quota_refusal: ::prost::alloc::string::String,
     /// Set by SetLock, and cleared when another client takes over any lock of the mount. While it stays the same, the
     /// mount has lost no lock. Ignored in requests. Since feature level 22.
     #[prost(uint64, tag = "40")]
