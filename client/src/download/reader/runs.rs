@@ -4,8 +4,8 @@
 //! a scan. A run therefore *earns* its window with the bytes that it has read without gaps, forward or backward. Runs
 //! are measured in whole blocks, because nodes send nothing smaller.
 //!
-//! Invariant: a run's window is at most half of what it has read. The exception is a reader that begins at the start
-//! of the file, which usually reads all of it.
+//! Invariant: a run's window is at most half of what it has read. The exception is a *scan*: a reader's first run, or
+//! one from the start of the file. Those usually continue, and a slow ramp would cost a round trip at each step.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +33,7 @@ const OVERLAP_BYTES_MAX: u64 = 256 << 10;
 const WINDOW_BYTES_MIN: u64 = 256 << 10;
 /// The window of a scan is this many times the bytes that it has read. That of another run is this part of them.
 const WINDOW_FACTOR: u64 = 4;
-/// A reader's first run is a scan if it begins below this offset. The kernel may have cached the bytes before.
+/// Any run is a scan if it begins below this offset. The kernel may have cached the bytes before.
 const SCAN_ORIGIN_MAX: u64 = 1 << 20;
 /// The window holds at most what the run reads in about this time. On a slow link, a larger one would commit to its
 /// nodes long before their load is known.
@@ -195,10 +195,11 @@ impl<F: Clone> Run<F> {
     /// The window doubles whenever the bytes read have doubled, as far as the rate requires.
     fn window(&self) -> u64 {
         let dense_bytes = self.track.dense_bytes();
-        if self.track.reads < SEQUENTIAL_READS_MIN || dense_bytes < WINDOW_BYTES_MIN {
+        let may_be_one_record = self.track.origin > 0 && dense_bytes < WINDOW_BYTES_MIN;
+        if self.track.reads < SEQUENTIAL_READS_MIN || may_be_one_record {
             return 0;
         }
-        let is_scan = self.is_first && self.track.origin < SCAN_ORIGIN_MAX;
+        let is_scan = self.is_first || self.track.origin < SCAN_ORIGIN_MAX;
         let earned = if is_scan { dense_bytes * WINDOW_FACTOR } else { dense_bytes / WINDOW_FACTOR };
         let window = earned.min(self.rate.bytes_in(WINDOW_TIME).max(SLOW_WINDOW_BYTES)).next_power_of_two();
         if window < WINDOW_BYTES_MIN { 0 } else { window }
@@ -358,7 +359,7 @@ mod tests {
         (0..count).map(|step| Extent::clamped(first + step * stride, length, BOUNDS.file_bytes)).collect()
     }
 
-    /// Adjacent reads, as the kernel sends them for a mapping.
+    /// Adjacent reads of one block each.
     fn mapped(first: u64, bytes: u64) -> Vec<Extent> {
         strided(first, bytes / BLOCK, BLOCK, BLOCK)
     }
@@ -379,15 +380,22 @@ mod tests {
         let neighbors = neighbors.flatten().chain(mapped(128 * MIB, BLOCK)).collect();
         let after_stride = [strided(0, 64, 4 * KIB, 256 * KIB), mapped(16 * MIB, 240 * MIB)].concat();
         let twice = [forward.as_slice(), &forward].concat();
+        let footer = strided(256 * MIB - BLOCK, 1, BLOCK, 0);
+        let after_footer = [footer.as_slice(), &mapped(0, 64 * MIB)].concat();
+        let second_run = [footer.as_slice(), &shifted].concat();
+        let small = strided(0, 4096, 16 * KIB, 16 * KIB);
         [
             Row { name: "forward", reads: forward, fetched_mib_max: 256, misses_max: 4 },
             Row { name: "reordered", reads: swapped, fetched_mib_max: 256, misses_max: 4 },
-            Row { name: "from the middle", reads: shifted, fetched_mib_max: 97, misses_max: 10 },
-            Row { name: "backward", reads: reversed, fetched_mib_max: 97, misses_max: 10 },
+            Row { name: "from the middle", reads: shifted, fetched_mib_max: 97, misses_max: 4 },
+            Row { name: "after a footer", reads: after_footer, fetched_mib_max: 97, misses_max: 4 },
+            Row { name: "second run", reads: second_run, fetched_mib_max: 97, misses_max: 10 },
+            Row { name: "small reads", reads: small, fetched_mib_max: 97, misses_max: 2 },
+            Row { name: "backward", reads: reversed, fetched_mib_max: 98, misses_max: 4 },
             Row { name: "16 threads", reads: threads, fetched_mib_max: 256, misses_max: 160 },
             Row { name: "overlapping neighbors", reads: neighbors, fetched_mib_max: 257, misses_max: 16 },
             Row { name: "after a stride", reads: after_stride, fetched_mib_max: 244, misses_max: 96 },
-            Row { name: "twice", reads: twice, fetched_mib_max: 512, misses_max: 14 },
+            Row { name: "twice", reads: twice, fetched_mib_max: 512, misses_max: 8 },
             Row { name: "every block", reads: strided(0, 8192, KIB, 32 * KIB), fetched_mib_max: 257, misses_max: 8 },
         ]
         .iter()
@@ -402,11 +410,11 @@ mod tests {
         let falling = strided(0, 256, 128 * KIB, 512 * KIB).into_iter().rev().collect();
         [
             Row { name: "page faults", reads: records(200, BLOCK), fetched_mib_max: 25, misses_max: 200 },
-            Row { name: "split records", reads: records(100, 256 * KIB), fetched_mib_max: 38, misses_max: 400 },
+            Row { name: "split records", reads: records(100, 256 * KIB), fetched_mib_max: 40, misses_max: 400 },
             Row { name: "large reads", reads: strided(0, 32, 2 * MIB, 8 * MIB), fetched_mib_max: 64, misses_max: 32 },
-            Row { name: "columns after a footer", reads: columns, fetched_mib_max: 21, misses_max: 145 },
+            Row { name: "columns after a footer", reads: columns, fetched_mib_max: 24, misses_max: 145 },
             Row { name: "strided", reads: strided(0, 1024, KIB, 2 * BLOCK), fetched_mib_max: 64, misses_max: 1024 },
-            Row { name: "strided records", reads: fields, fetched_mib_max: 56, misses_max: 896 },
+            Row { name: "strided records", reads: fields, fetched_mib_max: 57, misses_max: 896 },
             Row { name: "strided backward", reads: falling, fetched_mib_max: 32, misses_max: 256 },
         ]
         .iter()
