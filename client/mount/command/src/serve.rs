@@ -196,6 +196,7 @@ impl Mount {
         })?;
         self.record.device = self.topmost_device().unwrap_or_default();
         self.record_file.write(&self.record);
+        system::raise_read_ahead(&self.record.device);
         seams.readiness.set_ready(true);
         Ok(session)
     }

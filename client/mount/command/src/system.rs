@@ -17,6 +17,8 @@ use rustix::io::Errno;
 
 use super::table::{Entry, Table};
 
+/// The kernel's default of 128 KiB would split each sequential read into many requests.
+const READ_AHEAD_KIB: &str = "1024";
 /// The kernel answers at once for a dead mount. A live mount may wait for its servers.
 const PROBE_WAIT: Duration = Duration::from_secs(2);
 
@@ -69,6 +71,13 @@ pub(super) async fn is_dead(directory: &Path, clock: &Clock) -> bool {
     let directory = directory.to_owned();
     let probe = tokio::task::spawn_blocking(move || rustix::fs::statfs(&directory).map(drop));
     matches!(clock.timeout(PROBE_WAIT, probe).await, Some(Ok(Err(Errno::NOTCONN | Errno::CONNABORTED))))
+}
+
+/// Only root may do this, and only speed depends on it.
+pub(super) fn raise_read_ahead(device: &str) {
+    if is_root() {
+        std::fs::write(format!("/sys/class/bdi/{device}/read_ahead_kb"), READ_AHEAD_KIB).ok();
+    }
 }
 
 /// Tells the service manager at `socket` that the mount works. See sd_notify(3).

@@ -139,6 +139,7 @@ impl Filesystem {
     pub fn release(&self, handle: HandleId) {
         let Some(OpenFile { id, mode, .. }) = self.context.state().handles.remove_file(handle) else { return };
         let in_use = self.publisher.take_over_use(id);
+        self.release_declined_pages(id);
         let locked = self.locks.of_handle(id, handle);
         let publishes = {
             let state = &mut *self.context.state();

@@ -1,5 +1,7 @@
 //! Reads files and symbolic links.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use crate::attributes::LINK_BYTES_MAX;
@@ -8,6 +10,7 @@ use crate::files::seek::Sought;
 use crate::filesystem::Filesystem;
 use crate::state::handles::{HandleId, OpenFile};
 use crate::state::node::NodeId;
+use crate::state::read_around::ALLOWANCE_BYTES_MIN;
 
 impl Filesystem {
     /// Returns `length` bytes, or fewer at the end of the file.
@@ -22,6 +25,39 @@ impl Filesystem {
             self.names.prefetch_files(&mut self.context.state(), id).ok();
         }
         self.files.read_node(id, offset, length).await
+    }
+
+    /// Whether to fail a request that fills the kernel's cache, so that the kernel asks only for the page it needs.
+    pub(crate) fn declines_read(&self, handle: HandleId, range: Range<u64>, thread: u32) -> bool {
+        let mut state = self.context.state();
+        let Ok(OpenFile { id, mode, .. }) = state.handles.file(handle) else { return false };
+        let Ok(file) = state.tree.file(id) else { return false };
+        let size = file.content().size;
+        // An appender's handle may bypass the cache.
+        if mode.appends || size <= ALLOWANCE_BYTES_MIN {
+            return false;
+        }
+        let verdict = file.read_around.get_or_insert_default().judge(range, thread, size);
+        drop(state);
+        self.drop_pages(id, verdict.dropped);
+        verdict.is_declined
+    }
+
+    /// Drops the empty pages that declined reads have left, if the handle that is being released is the last user.
+    pub(super) fn release_declined_pages(&self, id: NodeId) {
+        let mut state = self.context.state();
+        let file = state.tree.file(id).ok().filter(|file| file.users == 1);
+        let Some(read_around) = file.and_then(|file| file.read_around.as_mut()) else { return };
+        let dropped = read_around.close();
+        drop(state);
+        self.drop_pages(id, dropped);
+    }
+
+    /// Does not wait, because the kernel first waits for the reads of these pages.
+    fn drop_pages(&self, id: NodeId, ranges: Vec<Range<u64>>) {
+        if !ranges.is_empty() {
+            drop(self.context.kernel().forget_pages(id, ranges));
+        }
     }
 
     /// `lseek` with `SEEK_DATA` or `SEEK_HOLE`.

@@ -96,17 +96,25 @@ impl Call {
     /// Logs `outcome`, and passes it to `reply`. The line is therefore written or queued before the program continues.
     pub(super) fn finish<T>(self, outcome: Result<T>, reply: impl FnOnce(Result<T>)) {
         if let Some(record) = self.record {
-            record.log(self.thread, outcome.as_ref().err());
+            let error = outcome.as_ref().err();
+            let result = error.map_or_else(|| "ok".to_owned(), Error::errno_name);
+            record.log(self.thread, &result, error.map(Error::reason));
         }
         reply(outcome);
+    }
+
+    /// Logs a speculative read that the mount does not serve. That is no error, because no program sees it.
+    pub(super) fn finish_as_declined(self) {
+        if let Some(record) = self.record {
+            record.log(self.thread, "declined", None);
+        }
     }
 }
 
 impl Record {
     /// The `Debug` form of a name is quoted, and escapes control characters and bytes that are not UTF-8.
-    fn log(&self, thread: u32, error: Option<&Error>) {
+    fn log(&self, thread: u32, result: &str, reason: Option<&str>) {
         let context = &self.filesystem.context;
-        let result = error.map_or_else(|| "ok".to_owned(), Error::errno_name);
         let duration = format!("{:.3}ms", context.now().since(self.begun).as_secs_f64() * 1000.0);
         tracing::debug!(
             path = ?self.path,
@@ -114,7 +122,7 @@ impl Record {
             attribute = self.attribute.as_ref().map(tracing::field::debug),
             range = self.range.as_ref().map(tracing::field::debug),
             %result,
-            reason = error.map(Error::reason),
+            reason,
             %duration,
             uid = self.user,
             pid = self.process.as_ref().map(|process| process.id),
@@ -131,7 +139,7 @@ impl Record {
             self.attribute.as_ref().map(|name| format!("attribute={name:?}")),
             self.range.as_ref().map(|range| format!("range={range:?}")),
             Some(format!("result={result}")),
-            error.map(|error| format!("reason={:?}", error.reason())),
+            reason.map(|reason| format!("reason={reason:?}")),
             Some(format!("duration={duration}")),
             self.user.map(|user| format!("uid={user}")),
             self.process.as_ref().map(|process| format!("pid={} process={:?}", process.id, process.name)),

@@ -10,11 +10,13 @@ mod caller;
 mod convert;
 mod dispatch;
 mod listing;
+mod read;
 mod replies;
 mod requests;
 mod write;
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use fuser::{INodeNo, MountOption, Notifier, SessionACL};
@@ -96,6 +98,15 @@ impl KernelCache for Notifier {
     fn forget_content(&self, node: NodeId) -> BoxFuture<'static, ()> {
         let notifier = self.clone();
         notify(Box::new(move || drop(notifier.inval_inode(INodeNo(node.0), 0, 0))))
+    }
+
+    fn forget_pages(&self, node: NodeId, ranges: Vec<Range<u64>>) -> BoxFuture<'static, ()> {
+        let notifier = self.clone();
+        notify(Box::new(move || {
+            for Range { start, end } in ranges {
+                notifier.inval_inode(INodeNo(node.0), start.cast_signed(), (end - start).cast_signed()).ok();
+            }
+        }))
     }
 
     fn forget_names(&self, entries: Vec<EntryName>) -> BoxFuture<'static, ()> {

@@ -19,6 +19,7 @@ use super::call::Call;
 use super::caller::{has_descriptor, has_group, session_of};
 use super::convert::{self, errno};
 use super::dispatch::{Dispatcher, Patience};
+use super::read::ReadRequest;
 use super::replies::{self, check_room};
 use crate::attributes::access::AclKind;
 use crate::attributes::{AttributeChange, Kind, NewEntry};
@@ -121,7 +122,6 @@ impl fuser::Filesystem for Dispatcher {
         let lacks = |missing| std::io::Error::other(format!("the kernel's FUSE lacks {missing:?}"));
         config.add_capabilities(required | optional & config.capabilities()).map_err(lacks)?;
         config.set_max_write(WRITE_BYTES_MAX).ok();
-        config.set_max_readahead(crate::kernel::READ_AHEAD_BYTES).ok();
         config.set_max_background(BACKGROUND_REQUESTS_MAX).ok();
         Ok(())
     }
@@ -335,12 +335,13 @@ impl fuser::Filesystem for Dispatcher {
         handle: FileHandle,
         offset: u64,
         size: u32,
-        _: OpenFlags,
-        _: Option<LockOwner>,
+        flags: OpenFlags,
+        owner: Option<LockOwner>,
         reply: ReplyData,
     ) {
         let call = self.begin_uncounted(request, "read", node).with_range(offset, size.into());
-        self.run_read(call, HandleId(handle.0), offset, size.into(), reply);
+        let read = ReadRequest { handle: HandleId(handle.0), offset, length: size.into(), flags, owner };
+        self.run_or_decline_read(call, &read, reply);
     }
 
     /// The kernel sends only `SEEK_DATA` and `SEEK_HOLE`. A negative offset lies beyond the end of every file.

@@ -13,6 +13,7 @@ use proto::mounts::v1::{Disposal, ExpectedFile, Place};
 use tokio::sync::Mutex;
 
 use super::growth::Growth;
+use super::read_around::ReadAround;
 use super::reliance::Reliance;
 use super::stream::Stream;
 use super::write_state::{Failure, WriteState};
@@ -64,6 +65,8 @@ pub(crate) struct File {
     pub(crate) removals: OpenRemovals,
     pub(crate) stream: Stream,
     pub(crate) growth: Growth,
+    /// `None` until the kernel reads the file, and for small files.
+    pub(crate) read_around: Option<Box<ReadAround>>,
     /// Orders the requests that depend on the file's name and version.
     pub(crate) turn: Arc<Mutex<()>>,
 }

@@ -15,6 +15,7 @@ pub(crate) mod node;
 pub(crate) mod policy;
 pub(crate) mod queue;
 mod queued_saves;
+pub(crate) mod read_around;
 pub(crate) mod refusals;
 pub(crate) mod reliance;
 mod stalled;

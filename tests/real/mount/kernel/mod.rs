@@ -16,6 +16,7 @@ mod meetings;
 mod owners;
 mod pauses;
 mod programs;
+mod read_ahead;
 mod records;
 mod refused;
 mod restores;

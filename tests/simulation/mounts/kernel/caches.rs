@@ -1,6 +1,7 @@
 //! The kernel's directory entries and inodes, and the notifications with which a mount drops them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -124,6 +125,11 @@ impl KernelCache for Caches {
     fn forget_content(&self, node: NodeId) -> BoxFuture<'static, ()> {
         self.change_inode(node, |inode| inode.page = None);
         Box::pin(async {})
+    }
+
+    /// The model has one page for each file.
+    fn forget_pages(&self, node: NodeId, _: Vec<Range<u64>>) -> BoxFuture<'static, ()> {
+        self.forget_content(node)
     }
 
     fn forget_names(&self, entries: Vec<EntryName>) -> BoxFuture<'static, ()> {
