@@ -397,7 +397,8 @@ codes! {
     PutShape, Usage, "The blocks of a chunk are inconsistent. The sender runs an incompatible version.", "";
     Quota, Full, "The write would exceed the quota of a directory, of the bucket or of its owner. The last two also \
         count earlier versions, unfinished uploads and strict trash.",
-        "`dbfs quota list PATH` shows the limits; delete files, or ask the bucket's owner for more room";
+        "`dbfs quota list PATH` shows the limits; delete files, run `dbfs trash empty /BUCKET` if strict trash holds \
+        the space, or ask the bucket's owner for more room";
     Range, Usage, "The requested byte range is outside the file.",
         "check the size of the file with a HEAD request";
     ReadOnly, Denied, "The path is in a snapshot, which cannot be changed or shared. Nothing was changed.",
