@@ -46,6 +46,8 @@ struct Model {
     grants: BTreeMap<(String, &'static str), Rights>,
     team: BTreeSet<&'static str>,
     trash: Vec<String>,
+    /// The users who have deleted an entry of each directory. No time passes, so their series never end.
+    deleters: BTreeMap<String, BTreeSet<&'static str>>,
 }
 
 fn within(path: &str, top: &str) -> bool {
@@ -94,6 +96,26 @@ impl Model {
     fn take(&mut self, top: &str) -> Vec<(String, bool)> {
         self.entries.extract_if(.., |path, _| within(path, top)).collect()
     }
+
+    /// An empty directory enters the trash only if `user` has deleted entries of it, as `rm -r` does.
+    fn delete(&mut self, user: &'static str, top: &str) {
+        let is_empty_directory = self.take(top) == [(top.to_owned(), false)];
+        if !is_empty_directory || self.deleters.get(top).is_some_and(|users| users.contains(user)) {
+            self.trash.push(top.to_owned());
+        }
+        self.deleters.retain(|path, _| !within(path, top));
+        self.deleters.entry(ancestors(top).last().unwrap().to_owned()).or_default().insert(user);
+    }
+
+    fn rename(&mut self, from: &str, to: &str) {
+        for (old, is_file) in self.take(from) {
+            let new = old.replacen(from, to, 1);
+            self.insert(&new, is_file);
+            if let Some(users) = self.deleters.remove(&old) {
+                self.deleters.insert(new, users);
+            }
+        }
+    }
 }
 
 struct Run {
@@ -137,9 +159,8 @@ impl Run {
             }
             4 => {
                 let allowed = exists && model.may(actor, &path, Rights::DELETE);
-                // An empty directory does not enter the trash.
-                if allowed && model.take(&path) != [(path.clone(), false)] {
-                    model.trash.push(path.clone());
+                if allowed {
+                    model.delete(actor.user, &path);
                 }
                 (group.delete(&actor.login, &path, true), allowed)
             }
@@ -148,8 +169,8 @@ impl Run {
                 let needs = [(&path, Rights::READ), (&path, Rights::DELETE), (&to, Rights::WRITE)];
                 let allowed =
                     exists && (is_free || path == to) && needs.iter().all(|(at, right)| model.may(actor, at, *right));
-                for (old, is_file) in if allowed { model.take(&path) } else { Vec::new() } {
-                    model.insert(&old.replacen(&path, &to, 1), is_file);
+                if allowed {
+                    model.rename(&path, &to);
                 }
                 (group.rename(&actor.login, &path, &to, false), allowed)
             }
