@@ -24,7 +24,7 @@ use consensus::Machine;
 use dbfs_supernode::{NamesMachine, names_machine};
 
 use coverage::declaration_of;
-use generator::{Plan, THEMES, explore, generate, lose_rights, move_files};
+use generator::{Plan, THEMES, explore, generate, lose_rights, move_files, run_project};
 use member::{decode, replay};
 use recording::Recording;
 
@@ -56,7 +56,7 @@ fn random_log_gives_the_same_replies_and_tables_on_two_members() {
 fn record_the_logs_of_this_release() {
     let name = std::env::var("DBFS_FIXTURE").expect("DBFS_FIXTURE names the release or the level");
     let level = names_machine().level().get();
-    let mut logs = vec![lose_rights(level), move_files(level)];
+    let mut logs = vec![lose_rights(level), move_files(level), run_project(level)];
     logs.extend(explore(plans(level)));
     let commands = logs.iter().flat_map(|log| log.commands());
     let declarations = commands.map(|(command, _)| declaration_of(&decode(command))).collect();

@@ -18,6 +18,7 @@ mod moves;
 mod objects;
 mod patches;
 mod phase;
+mod projects;
 mod sso;
 mod stores;
 mod tiers;
@@ -39,6 +40,7 @@ use draw::Draw;
 pub use explore::explore;
 pub use lost_rights::lose_rights;
 pub use moves::move_files;
+pub use projects::run_project;
 
 const COMMANDS_PER_CHECKPOINT: u64 = 25;
 const COMMANDS_PER_PHASE: u64 = 25;
