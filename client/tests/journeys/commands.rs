@@ -225,7 +225,8 @@ async fn supernodes_that_ignore_criteria_cause_no_wrong_result() {
         assert_eq!(found, "", "{criterion:?}");
     }
     let summed = user.dbfs(&["du", "/me", "--by", "user"]).await;
-    assert!(summed.out.is_empty() && summed.err.contains("E_FEATURE_LEVEL"), "{summed:?}");
+    summed.fails(2, "E_FEATURE_LEVEL");
+    assert_eq!(summed.out, "");
 }
 
 /// Unicode direction marks are escaped only on a terminal. A pipe receives the exact path.

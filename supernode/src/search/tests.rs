@@ -153,7 +153,7 @@ fn snapshot_is_summed_as_it_was() {
     ok(group.delete("ada", "/ada/team/a", true));
     store(&mut group, "root", "/ada/file", 64, &[]);
     assert_eq!(bytes_by_owner(&group, "ada", "/ada@first"), before);
-    assert_eq!(bytes_by_owner(&group, "ada", "/ada@first/file"), "ada=1");
+    assert_eq!(bytes_by_owner(&group, "ada", "/ada@first/file"), "ada/+1000=1");
     assert_ne!(bytes_by_owner(&group, "ada", "/ada"), before);
 }
 

@@ -11,6 +11,7 @@ use crate::machine::fixture::{TestGroup, ok, user_command};
 use crate::model::access::heirs;
 use crate::model::buckets::bucket;
 use crate::model::levels;
+use crate::model::names::entry;
 
 fn command(group: &TestGroup, name: &str, heir: &str) -> Command {
     let change = Some(Change::HandOverUser(log::HandOverUser { name: name.into(), heir: heir.into() }));
@@ -37,8 +38,9 @@ fn remove_without_heir(group: &mut TestGroup, name: &str) {
     ok(group.change("root", Change::RemoveUser(name.into())));
 }
 
+/// The owner that an administrator sees.
 fn owner(group: &TestGroup, path: &str) -> String {
-    group.stat(path).unwrap().owner
+    entry::stat(&group.tables, group.as_caller("root"), &path.parse().unwrap()).unwrap().owner
 }
 
 #[test]
@@ -59,6 +61,7 @@ fn heir_gets_buckets_and_files_but_no_credentials() {
         assert_eq!(owner(&group, path), "ada", "{path}");
     }
     assert_eq!(["access_keys", "shares", "grants"].map(|table| group.count(table)), [0, 0, 1]);
+    assert_eq!(["/cho/notes", "/project/data", "/root/cho"].map(|path| group.stat(path).is_ok()), [true, true, false]);
     assert_eq!(group.try_put("ada", "/root/cho", 1), "E_NOT_FOUND");
     assert_eq!(group.user("ada").reserved_bytes, 100);
     group.check_accounts();
@@ -93,6 +96,7 @@ fn heir_of_a_member_owns_the_files_in_the_bucket_of_a_group_without_access() {
     assert!(group.stat("/project/data").is_err());
     assert_ne!(group.restore("ada", group.newest_trash(), "", ""), "ok");
     ok(group.set_member("lab", "ada", true));
+    assert!(group.stat("/project/data").is_ok());
     assert_eq!(["/project", "/project/data"].map(|path| owner(&group, path)), ["group:lab", "ada"]);
     group.check_accounts();
 }

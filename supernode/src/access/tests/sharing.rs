@@ -52,7 +52,10 @@ fn a_write_only_user_learns_neither_versions_nor_usage() {
     };
     assert_eq!(open(1, true, None).unwrap_err().message(), "/ada/file already exists");
     assert_eq!(open(1, false, Some(version)).unwrap_err(), open(1, false, Some(version + 1)).unwrap_err());
-    assert!(!open(900, false, None).unwrap_err().message().contains("77"));
+    // A writer learns the room. Together with the limit, it would reveal the usage.
+    let refusal = open(900, false, None).unwrap_err();
+    let figures = Vec::from_iter(refusal.message().split(|c: char| !c.is_ascii_digit()).filter(|it| !it.is_empty()));
+    assert_eq!(figures, ["900", "677"], "{refusal:?}");
     let Ok(Reply::Upload(opened)) = open(1, false, None) else { panic!("the upload was refused") };
     assert_eq!((opened.size_max, opened.charged_to, opened.delegated), (Some(64 << 20), Some(user_id), true));
 }

@@ -12,6 +12,7 @@ use crate::files::read::list::{Listing, recursive};
 use crate::machine::fixture::{ALPHA, TestGroup};
 use crate::model::access::entry_grant;
 use crate::model::access::entry_period::Period;
+use crate::model::access::heirs;
 use crate::model::access::{access_key, grant, key, key_details, key_use, revocation, share, share_target, user};
 use crate::model::audit::audit_log;
 use crate::model::backups::{backup, recovery};
@@ -281,6 +282,7 @@ fn read_everything(tables: &Connection) -> Result<(), ApplyError> {
         subtree_totals::markers(tables, DirectoryId::new(id))?;
     }
     crate::model::access::user_defaults::quota_bytes(tables)?;
+    heirs::by_name(tables, "leaver")?;
     let root = user::by_id(tables, UserId::new(1))?.map(|root| root.unrestricted_caller());
     if let Some(root) = root {
         stat(tables, root, &"/ada/d".parse().unwrap())?;
@@ -345,6 +347,7 @@ fn damaged_rows_fail_their_readers() {
     let edited = "INSERT INTO edited_versions VALUES (1 << 40, 1, 1, x'', 0, 1, 1);
                   INSERT INTO spare_trash VALUES (1 << 40, 1, 1, 0)";
     bench.tables.execute_batch(edited).unwrap();
+    bench.tables.execute_batch("INSERT INTO heirs VALUES (1 << 40, 'leaver', 1)").unwrap();
     fill_site_tables(&bench.tables);
     read_everything(&bench.tables).unwrap();
     let blobs = columns(&bench.tables, "BLOB");
