@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use common::digest::ChunkHasher;
+use proto::error::ErrorCode;
 
 use super::send::{AckedChunk, ChunkSender};
 use super::source::chunk::{BufferedChunk, ChunkEnd, ChunkSource};
@@ -73,7 +74,15 @@ impl ChunkSender {
         length: u64,
         build: impl FnOnce() -> Frames + Send + 'static,
     ) -> Result<AckedChunk, Error> {
-        self.send(&self.prepare_frames(index, length, build).await?).await
+        let job = self.prepare_frames(index, length, build).await?;
+        match self.send(&job).await {
+            // The ticket has the room at the time of its issue. A deletion or a higher quota may have added some since.
+            Err(error) if error.error_code() == ErrorCode::OverReservation => {
+                Box::pin(self.session.renew_ticket()).await?;
+                Box::pin(self.send_or_explain(&job)).await
+            }
+            sent => sent,
+        }
     }
 
     /// The first half of [`ChunkSender::send_frames`].

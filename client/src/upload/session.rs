@@ -334,6 +334,11 @@ impl OpenedUpload {
         Box::pin(self.router.ask(spec, request))
     }
 
+    /// Replaces the ticket by one with the room that the quotas leave at present.
+    pub(super) async fn renew_ticket(&self) -> Result<(), Error> {
+        self.ticket.replace(self.request_ticket().await).map(drop)
+    }
+
     async fn request_ticket(&self) -> Result<Ticket, Error> {
         let wire = self.reopen(None).await?;
         // This also stops the keep-alive requests of an idle upload, which no watch covers.

@@ -3,8 +3,8 @@
 use dbfs_tests::until;
 use mount::{AttributeChange, Errno};
 
-use super::User;
 use super::driver::{Driver, REPLACE, block_on};
+use super::{Mode, User, limit_space, random_bytes};
 
 const REFUSED: Result<(), Errno> = Err(Errno::DQUOT);
 
@@ -103,4 +103,25 @@ fn call_that_exceeds_the_quota_of_a_directory_fails_at_the_right_byte() {
         user.assert_stored("p/a/sub/one", &[3; 10_000]);
         user.assert_stored("p/a/d/open", &[1; 1000]);
     });
+}
+
+#[test]
+fn deletion_makes_room_for_a_file_whose_chunks_are_being_sent() {
+    const MIB: usize = 1 << 20;
+    let user = User::new("room-for-stream");
+    user.upload("p/old", &vec![1; 4 * MIB]);
+    set_quota(&user, "p", "13MiB");
+    let mount = user.mount_with(Mode::Shared, limit_space);
+    let content = random_bytes(12 * MIB, 1);
+    let file = mount.create("p/new", REPLACE).unwrap();
+    for (index, part) in content.chunks(MIB).enumerate() {
+        // The staging space has overflowed, so the upload is open.
+        if index == 8 {
+            mount.remove("p/old").unwrap();
+        }
+        file.write_at(index * MIB, part).unwrap();
+    }
+    file.close().unwrap();
+    mount.unmount();
+    user.assert_stored("p/new", &content);
 }
