@@ -59,6 +59,17 @@ fn full_directory_takes_overwrites_and_renames(mount: &Driver) {
     assert_eq!(mount.set_attributes("p/a/sub/one", extension).map(drop), REFUSED);
 }
 
+fn queued_save_keeps_its_room_while_the_file_is_rewritten(mount: &Driver) {
+    mount.write("p/a/again", &[4; 20_000]).unwrap();
+    let file = mount.create("p/a/again", REPLACE).unwrap();
+    let other = mount.create("p/a/other", REPLACE).unwrap();
+    assert_eq!(other.write_at(0, &[5; 10_001]), REFUSED);
+    other.close().ok();
+    file.close().unwrap();
+    mount.remove("p/a/other").ok();
+    mount.remove("p/a/again").unwrap();
+}
+
 fn moves_and_links_need_room(mount: &Driver) {
     assert_eq!([mount.rename("free/large", "p/a/large"), mount.link("free/large", "p/a/large")], [REFUSED; 2]);
     mount.make_directory("free/d").unwrap();
@@ -96,6 +107,7 @@ fn call_that_exceeds_the_quota_of_a_directory_fails_at_the_right_byte() {
         let mount = user.mount(mode);
         open_files_share_the_room(&mount);
         full_directory_takes_overwrites_and_renames(&mount);
+        queued_save_keeps_its_room_while_the_file_is_rewritten(&mount);
         moves_and_links_need_room(&mount);
         new_limits_apply_at_once(user, &mount);
         mount.sync().unwrap();

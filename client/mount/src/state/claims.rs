@@ -71,7 +71,9 @@ fn parents(node: &Node) -> impl Iterator<Item = (NodeId, bool)> {
 fn unsent(node: &Node, is_queued_link: bool) -> Amount {
     let Body::File(file) = &node.body else { return Amount::default() };
     let content = file.content();
-    let size = content.size.max(file.growth.admitted_size);
+    // A queued save is stored even if the program has truncated the file again.
+    let queued_size = file.ready().map_or(0, |ready| ready.content.size);
+    let size = content.size.max(queued_size).max(file.growth.admitted_size);
     match file.state() {
         WriteState::Failed(_) | WriteState::Abandoned => Amount::default(),
         _ if is_queued_link => Amount::file(size),
