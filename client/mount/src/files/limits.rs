@@ -85,11 +85,12 @@ impl OpenFiles {
         let ask = async {
             self.context.drain().await?;
             let target = self.publisher.expected_target(id)?;
-            let inquiry = {
+            let mut inquiry = {
                 let state = &mut *self.context.working_state()?;
                 let parent = state.tree.node(id)?.parent;
                 state.begin_inquiry(parent, false)
             };
+            inquiry.keeps_fresh_budgets = true;
             let limits = self.servers.ask_for_limits(target, size, size.saturating_add(WANTED_ROOM_BYTES)).await?;
             if let Some(quotas) = &limits.quotas {
                 self.context.state().absorb_quotas(&inquiry, quotas, self.context.now());

@@ -82,11 +82,15 @@ impl Budget {
         self.answered_at = now;
     }
 
+    pub(super) fn is_fresh(&self, now: Instant) -> bool {
+        self.rooms.is_some() && now.since(self.answered_at) < ANSWER_LIFETIME
+    }
+
     pub(super) fn judge(&self, charge: Charge, now: Instant) -> Verdict {
         let Some(rooms) = &self.rooms else { return Verdict::Unknown };
         let concerned = || rooms.iter().filter(|room| charge.amount.counted_by(room) > 0);
         // The queue has its own rules for the room in a bucket.
-        if now.since(self.answered_at) >= ANSWER_LIFETIME && concerned().any(|room| !room.counts_versions) {
+        if !self.is_fresh(now) && concerned().any(|room| !room.counts_versions) {
             return Verdict::Unknown;
         }
         let total = self.held.plus(charge.amount);
@@ -117,8 +121,8 @@ impl Budget {
 pub(crate) struct Budgets {
     /// By the inode number of the directory. Where creations are deferred, this has every directory with a quota.
     pub(super) by_directory: HashMap<u64, Budget>,
-    /// The charges of the changes of names that are being made, which the tree does not show.
-    pub(super) reserved: Vec<Charge>,
+    /// The changes of names that are being made, which the tree does not show. By the inode number of the directory.
+    pub(super) reserved: HashMap<u64, Amount>,
     /// The highest `Quotas.changes` so far.
     pub(super) changes: u64,
     /// The value of `changes` when the mount last learned all quotas below its root.
@@ -154,14 +158,18 @@ impl Budgets {
     }
 
     pub(crate) fn reserve(&mut self, charges: &[Charge]) {
-        self.reserved.extend_from_slice(charges);
+        for charge in charges {
+            let reserved = self.reserved.entry(charge.directory).or_default();
+            *reserved = reserved.plus(charge.amount);
+        }
     }
 
     /// Ends a reservation. Its change is in the tree or at the supernodes by now, or has failed.
     pub(crate) fn release(&mut self, charges: &[Charge]) {
         for charge in charges {
-            if let Some(position) = self.reserved.iter().position(|it| it == charge) {
-                self.reserved.swap_remove(position);
+            let rest = self.reserved.remove(&charge.directory).unwrap_or_default().minus(charge.amount);
+            if !rest.is_zero() {
+                self.reserved.insert(charge.directory, rest);
             }
         }
         self.record_ended(charges);
@@ -207,6 +215,16 @@ mod tests {
         assert_eq!(budget(false).judge(charge(1), later), Verdict::Unknown);
         assert_eq!(budget(false).judge(charge(0), later), Verdict::Fits);
         assert_eq!(budget(true).judge(charge(1), later), Verdict::Fits);
+    }
+
+    #[test]
+    fn reservations_add_up_and_leave_nothing_behind() {
+        let mut budgets = Budgets::default();
+        budgets.reserve(&[charge(1), charge(2)]);
+        budgets.release(&[charge(1)]);
+        assert_eq!(budgets.reserved[&3], Amount::file(2));
+        budgets.release(&[charge(2)]);
+        assert!(budgets.reserved.is_empty());
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Charges the changes of calls to the budgets of the directories above them, and renews the budgets from answers.
 //!
 //! The tree says which budgets apply, so they follow renames. The growth that a budget holds is counted afresh from the
-//! open and the queued files with each answer, so an error in a charge does not last.
+//! open and the queued files with each renewal, so an error in a charge does not last.
 
 use std::collections::BTreeSet;
 
@@ -42,6 +42,8 @@ pub(crate) struct Obstacle {
 pub(crate) struct Inquiry {
     directory: NodeId,
     pub(crate) with_tree: bool,
+    /// The request is about one file. A renewal visits all open and queued files, which is too much for each of those.
+    pub(crate) keeps_fresh_budgets: bool,
     changes: u64,
     /// `Budget::ended`, by inode number.
     ended: Vec<(u64, Amount)>,
@@ -251,7 +253,7 @@ impl State {
     pub(crate) fn begin_inquiry(&self, directory: NodeId, with_tree: bool) -> Inquiry {
         let ended = |number: u64| Some((number, self.budgets.by_directory.get(&number)?.ended));
         let ended = self.budgets_entered(None, directory).filter_map(ended).collect();
-        Inquiry { directory, with_tree, changes: self.budgets.changes, ended }
+        Inquiry { directory, with_tree, keeps_fresh_budgets: false, changes: self.budgets.changes, ended }
     }
 
     /// Renews the budgets at and above the directory of `inquiry`.
@@ -288,8 +290,10 @@ impl State {
     }
 
     fn renew_budget(&mut self, inquiry: &Inquiry, id: NodeId, number: u64, rooms: Vec<wire::QuotaRoom>, now: Instant) {
-        let reserved = self.budgets.reserved.iter().filter(|charge| charge.directory == number);
-        let reserved = reserved.map(|charge| charge.amount).fold(Amount::default(), Amount::plus);
+        if inquiry.keeps_fresh_budgets && self.budgets.by_directory.get(&number).is_some_and(|it| it.is_fresh(now)) {
+            return;
+        }
+        let reserved = self.budgets.reserved.get(&number).copied().unwrap_or_default();
         let mut unsent = Amount::default();
         let mut is_in_flight = !reserved.is_zero();
         for (_, node, amount) in self.unsent_files(id) {
