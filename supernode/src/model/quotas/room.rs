@@ -188,7 +188,7 @@ impl Viewer<'_> {
         Ok(Some(Headroom { holder, unit: Unit::Bytes, left, limit: quota.limit().filter(|_| sees_usage) }))
     }
 
-    fn may_list_all_of_owner(self) -> rusqlite::Result<bool> {
+    pub(crate) fn may_list_all_of_owner(self) -> rusqlite::Result<bool> {
         let (scope, rights) = rules::key_scope(self.tables, self.caller)?;
         let is_owner = self.caller.admin || self.caller.id == self.bucket.owner;
         Ok(is_owner && scope.is_root() && rights.contains(Rights::LIST))

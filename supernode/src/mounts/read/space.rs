@@ -4,6 +4,8 @@
 //! of an owning group and administrators learn the owner's usage. Any other writer learns how much fits, as refusals
 //! would tell her, and a size that adds only her own directory's usage. A link learns nothing. Only administrators
 //! learn the exact room on the disks.
+//!
+//! A writer's room comes from `model/quotas/room.rs`, like that of `GetRoom`.
 
 use common::path::RemotePath;
 use proto::mounts::v1::{GetSpaceRequest, Quotas, Space};
@@ -66,8 +68,8 @@ struct Figures {
 }
 
 /// The usage that a caller sees as the owner of the bucket.
+#[derive(Default)]
 struct OwnersView {
-    quota: Quota,
     used_bytes: u64,
     entries: u64,
 }
@@ -83,8 +85,9 @@ pub(crate) fn of_directory(
     let bucket = bucket::resolve(tables, path)?;
     let is_link = is_share_link(tables, caller)?;
     let viewer = bucket.as_ref().filter(|_| !is_link).map(|bucket| Viewer { tables, caller, bucket, path });
-    let OwnersView { quota, used_bytes, entries } = read_as_owner(at, caller, bucket.as_ref(), path)?;
-    let mut bytes = quota.limit().zip(quota.room()).map(|(total, free)| Figures { total, free });
+    let may_write = !is_link && rules::key_scope(tables, caller)?.1.contains(Rights::WRITE);
+    let OwnersView { used_bytes, entries } = read_as_owner(tables, caller, bucket.as_ref())?;
+    let mut bytes = None;
     let mut files = Figures { total: entries_max, free: entries_max.saturating_sub(entries) };
     let mut quotas = None;
     if let Some(viewer) = viewer {
@@ -93,7 +96,9 @@ pub(crate) fn of_directory(
         let writable = if rooms.all.is_none() { find_writable(viewer)? } else { None };
         let rooms = match rooms.all {
             all if request.omits_directory_quotas => {
-                all.into_iter().flatten().filter(|it| it.counts_versions).map(|it| it.room).collect()
+                let of_bucket = all.into_iter().flatten().filter(|it| it.counts_versions).map(|it| it.room);
+                // A queued file must also leave the room that open uploads have reserved.
+                of_bucket.chain(viewer.of_bucket(quota_of_owner(at, viewer, 0)?)?).collect()
             }
             Some(_) => rooms.bytes.into_iter().chain(rooms.files).collect(),
             None => rooms_of_reader(at, viewer, writable.as_ref())?,
@@ -101,11 +106,16 @@ pub(crate) fn of_directory(
         let viewer = Viewer { path: writable.as_ref().unwrap_or(path), ..viewer };
         for room in rooms {
             match room.unit {
-                Unit::Bytes if bytes.is_none_or(|it| room.left < it.free) => bytes = Some(show(viewer, &room)?),
+                Unit::Bytes if bytes.is_none_or(|it: Figures| room.left < it.free) => {
+                    bytes = Some(show(viewer, &room)?);
+                }
                 Unit::Files if room.left <= files.free => files = show(viewer, &room)?,
                 Unit::Bytes | Unit::Files => {}
             }
         }
+    } else if !is_link {
+        let room = room::of_caller(at, caller)?.filter(|it| may_write || it.limit.is_some());
+        bytes = room.map(|it| Figures { total: it.limit.unwrap_or(it.left), free: it.left });
     }
     let settings = bucket.as_ref().map(|bucket| settings::of_bucket(tables, bucket.id)).transpose()?;
     let space = Space {
@@ -120,7 +130,6 @@ pub(crate) fn of_directory(
         Some(bucket) => Redundancy { copies: bucket.copies, clusters: policy::of(tables, bucket.id)?.clusters },
         None => Redundancy::DEFAULT,
     };
-    let may_write = !is_link && rules::key_scope(tables, caller)?.1.contains(Rights::WRITE);
     Ok(Allowance {
         space,
         has_quota: bytes.is_some(),
@@ -130,15 +139,9 @@ pub(crate) fn of_directory(
     })
 }
 
-/// Has neither a limit nor a usage for any other caller. An access key must be able to list all that a figure counts.
-fn read_as_owner(
-    at: ApplyContext<'_>,
-    caller: Caller,
-    bucket: Option<&Bucket>,
-    path: &RemotePath,
-) -> rusqlite::Result<OwnersView> {
-    let tables = at.tables;
-    let mut view = OwnersView { quota: Quota::new(None, 0, 0), used_bytes: 0, entries: 0 };
+/// Has no usage for any other caller. An access key must be able to list all that a figure counts.
+fn read_as_owner(tables: &Connection, caller: Caller, bucket: Option<&Bucket>) -> rusqlite::Result<OwnersView> {
+    let mut view = OwnersView::default();
     let owner = bucket.map_or(caller.id, |bucket| bucket.owner);
     let (scope, rights) = rules::key_scope(tables, caller)?;
     let is_own = caller.id == owner || group::has_member(tables, owner, caller.id)?;
@@ -146,21 +149,12 @@ fn read_as_owner(
     if !is_owner || is_share_link(tables, caller)? {
         return Ok(view);
     }
-    let viewer = bucket.map(|bucket| Viewer { tables, caller, bucket, path });
     if let Some(owner) = user::by_id(tables, owner)?.filter(|_| scope.is_root()) {
         view.used_bytes = owner.used_bytes;
         view.entries = owner.entries;
-        if owner.quota_bytes.is_some() {
-            let usage = match viewer {
-                Some(viewer) => narrow(at, viewer, usage::of_owner_for(tables, viewer.bucket)?),
-                None => usage::of_owner(tables, owner.id),
-            };
-            view.quota = owner.quota(0).with_usage(Scope::Owner, usage?);
-        }
     }
-    if let Some(viewer) = viewer.filter(|_| scope.components().count() <= 1) {
-        let details = bucket::details(tables, viewer.bucket.id)?.unwrap_or_default();
-        view.quota = view.quota.tighter(quota_of_bucket(at, viewer)?);
+    if let Some(bucket) = bucket.filter(|_| scope.components().count() <= 1) {
+        let details = bucket::details(tables, bucket.id)?.unwrap_or_default();
         view.used_bytes = details.used_bytes;
         view.entries = view.entries.max(details.entries);
     }
@@ -189,11 +183,22 @@ fn rooms_of_reader(
     if let Some(met) = met.and_then(|rooms| rooms.all) {
         return Ok(met.into_iter().filter(|it| it.depth <= path.components().count()).map(|it| it.room).collect());
     }
-    let mut quota = Quota::new(None, 0, 0);
+    let mut quota = quota_of_owner(at, viewer, u64::MAX)?;
     if room::may_list(tables, caller, &format!("/{}", bucket.name))? {
-        quota = quota_of_bucket(at, viewer)?;
+        quota = quota.tighter(quota_of_bucket(at, viewer)?);
     }
     Ok(viewer.list_rooms(quota)?.into_iter().map(|it| it.room).filter(|room| room.limit.is_some()).collect())
+}
+
+/// Has no limit unless the caller may list all buckets of the owner. The usage excludes `reserved_bytes`.
+fn quota_of_owner(at: ApplyContext<'_>, viewer: Viewer<'_>, reserved_bytes: u64) -> rusqlite::Result<Quota> {
+    match user::by_id(at.tables, viewer.bucket.owner)? {
+        Some(owner) if owner.quota_bytes.is_some() && viewer.may_list_all_of_owner()? => {
+            let usage = narrow(at, viewer, usage::of_owner_for(at.tables, viewer.bucket)?)?;
+            Ok(owner.quota(reserved_bytes).with_usage(Scope::Owner, usage))
+        }
+        _ => Ok(Quota::new(None, 0, 0)),
+    }
 }
 
 fn quota_of_bucket(at: ApplyContext<'_>, viewer: Viewer<'_>) -> rusqlite::Result<Quota> {

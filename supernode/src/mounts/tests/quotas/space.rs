@@ -4,6 +4,8 @@ use proto::names_log::v1::change_access::Change as AccessChange;
 
 use super::*;
 use crate::access::tests::shares::link;
+use crate::model::quotas::room;
+use crate::model::trash::purger::Demand;
 use crate::mounts::read::space;
 
 const NOMINAL_BYTES: u64 = 1 << 50;
@@ -79,4 +81,20 @@ fn mount_learns_the_rooms_above_and_the_limited_directories_below() {
         "cannot add 999 B: the quota of directory /ada/p has room for 30 B",
     ];
     assert_eq!(described, expected);
+}
+
+#[test]
+fn owner_sees_the_room_of_get_room_and_only_her_queue_leaves_the_reserved_bytes() {
+    let mut group = with_project();
+    // The owner's quota leaves as much as that of the project.
+    ok(group.set_quota(group.user("ada").used_bytes + 40));
+    group.tables.execute_batch("UPDATE users SET reserved_bytes = 15").unwrap();
+    for path in ["/ada", "/ada/p"] {
+        let inquiry = Demand::of_inquiry(0);
+        let rooms = room::at_path(group.context(), group.as_caller("ada"), &path.parse().unwrap(), inquiry).unwrap();
+        let tightest = rooms.bytes.unwrap();
+        assert_eq!(df(&group, "ada", path), [tightest.limit.unwrap(), 40], "{path}");
+    }
+    let request = wire::GetSpaceRequest { omits_directory_quotas: true, ..Default::default() };
+    assert_eq!(ask(&group, "ada", "/ada", request).free_bytes, 25);
 }
