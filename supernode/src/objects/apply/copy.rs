@@ -76,7 +76,8 @@ pub(super) fn by_path(request: Request<'_>, copy: &CopyFile) -> Result<Outcome, 
     }
     let source = find_readable(at.tables, caller, &of_source, &from, copy.from_version)?;
     loss::require_content(at.tables, source.id, from.as_str())?;
-    let left = if copy.from_version.is_some() { past_of(at.tables, &source)? } else { None };
+    // A copy to another path is no restore, or one version could fill its directory without limit.
+    let left = if from == to && copy.from_version.is_some() { past_of(at.tables, &source)? } else { None };
     let former = left.map(|past| FormerPlace { path: from.as_str(), past });
     let candidate = target.offer(NewVersion { former, ..request.new_version(source.size_bytes) })?;
     let mut admitted = match target_key(&target, &of_source.bucket, &from, &source)? {

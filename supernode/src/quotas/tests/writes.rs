@@ -120,7 +120,7 @@ const ROWS: &[Row] = &[
         group.maintain_snapshots();
         code
     }),
-    adding("restore of a version", |group, size| {
+    adding("copy of an earlier version", |group, size| {
         group.enable_versioning();
         let version = put_outside(group, size);
         put_outside(group, 0);
@@ -248,14 +248,19 @@ fn directory_that_was_deleted_file_by_file_brings_in_only_what_fits() {
 }
 
 #[test]
-fn earlier_version_stays_inside_its_directory_after_a_rename() {
+fn copy_of_an_earlier_version_needs_room_even_within_its_directory() {
     let mut group = with_project();
     group.enable_versioning();
     let earlier = group.put_small("ada", "/ada/p/f", &[1; 50]).get();
-    group.put_small("ada", "/ada/p/f", &[1; 100]);
-    ok(group.rename("ada", "/ada/p", "/ada/q", false));
-    group.copy_file("/ada/p/f", Some(earlier), "/ada/q/g").unwrap();
-    assert_eq!(group.byte_quotas(), ["/ada/q 150/100"]);
+    group.snapshot("s");
+    group.put_small("ada", "/ada/p/f", &[1; 51]);
+    let by_key = CopyObject { source_key: "p/f".into(), source_version: earlier, description: None };
+    assert_eq!(code(group.change_key("p/g", None, Action::CopyObject(by_key))), "E_QUOTA");
+    assert_eq!(code(group.copy_file("/ada/p/f", Some(earlier), "/ada/p/g")), "E_QUOTA");
+    for version in [None, Some(earlier)] {
+        assert_eq!(code(group.copy_file("/ada@s/p/f", version, "/ada/p/g")), "E_QUOTA", "{version:?}");
+    }
+    assert_eq!(group.byte_quotas(), ["/ada/p 51/100"]);
 }
 
 #[test]
