@@ -165,7 +165,7 @@ fn read_object_tables(tables: &Connection) -> rusqlite::Result<()> {
         history::by_version(tables, VersionId::new(id))?;
     }
     for id in ids(tables, "SELECT multipart_id FROM multiparts") {
-        multipart::by_id(tables, id)?;
+        multipart::by_id(tables, id)?.map(|upload| upload.bytes_without_part(tables, 0)).transpose()?;
         extents::all(tables, VersionId::new(id))?;
     }
     Ok(())

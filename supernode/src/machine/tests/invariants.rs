@@ -59,6 +59,13 @@ impl TestGroup {
                                   WHERE m.bucket_id = u.bucket_id)";
             assert_eq!(self.count(wrong), 0, "the breakdown of the usage is inconsistent");
         }
+        if level_of_tables(&self.tables).unwrap() >= crate::model::levels::DIRECTORY_QUOTAS {
+            let exact = "multiparts JOIN multipart_sizes USING (multipart_id)
+                WHERE part_bytes = (SELECT coalesce(sum(size_bytes), 0) FROM extents e
+                                    JOIN versions v ON v.version_id = blob_id WHERE e.version_id = multipart_id)";
+            let counts = [self.count(exact), self.count("multipart_sizes")];
+            assert_eq!(counts, [self.count("multiparts"); 2], "the sizes of multipart uploads are inconsistent");
+        }
         if level_of_tables(&self.tables).unwrap() >= old_levels::MOUNTS {
             crate::mounts::tests::check_tables(self);
         }

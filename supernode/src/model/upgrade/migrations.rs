@@ -85,7 +85,7 @@ pub(crate) fn migrate(connection: &Connection, to: FeatureLevel) -> rusqlite::Re
             connection.execute_batch(script!("holders.sql"))?;
             holders::migrate(connection)?;
             connection.execute_batch(script!("departures.sql"))?;
-            connection.execute_batch(script!("directory_quotas.sql"))?;
+            connection.execute_batch(script!("directory_quotas.sql", "multipart_sizes.sql"))?;
             connection.execute_batch(script!("entry_grants.sql"))?;
             connection.execute_batch(script!("foundings.sql"))?;
             connection.execute_batch(script!("heirs.sql", "group_owners.sql", "user_defaults.sql"))?;

@@ -62,11 +62,11 @@ impl Multipart {
         row::execute(tables, statement, (sql(self.id), sql(now)))
     }
 
-    /// The total size of the uploaded parts, apart from the part `number`.
+    /// The total size of the uploaded parts, apart from the part `number`. Needs level `DIRECTORY_QUOTAS`.
     pub(crate) fn bytes_without_part(&self, tables: &Connection, number: u32) -> rusqlite::Result<u64> {
-        let query =
-            "SELECT coalesce(sum(size_bytes), 0) FROM extents e CROSS JOIN versions v ON v.version_id = e.blob_id
-                     WHERE e.version_id = ?1 AND e.number != ?2";
+        let query = "SELECT part_bytes - coalesce((SELECT size_bytes FROM extents e
+                         CROSS JOIN versions v ON v.version_id = e.blob_id WHERE e.version_id = ?1 AND number = ?2), 0)
+                     FROM multipart_sizes WHERE multipart_id = ?1";
         row::one(tables, query, (sql(self.id), number))
     }
 

@@ -187,6 +187,8 @@ fn parts_count_together_early_and_the_completion_counts_exactly() {
     upload_part(&mut group, multipart, 1, 30).unwrap();
     assert_eq!(code(upload_part(&mut group, multipart, 2, 11)), "E_QUOTA");
     let part = upload_part(&mut group, multipart, 1, 40).unwrap();
+    assert_eq!(code(upload_part(&mut group, multipart, 2, 1)), "E_QUOTA");
+    group.check_accounts();
     ok(group.try_put("ada", "/ada/p/late", 1));
     assert_eq!(code(complete(&mut group, multipart, part)), "E_QUOTA");
     ok(group.delete("ada", "/ada/p/late", false));
