@@ -20,6 +20,7 @@ use crate::model::error::ApplyError;
 use crate::model::names::summary::FileSummary;
 use crate::model::names::walk::{Start, Step, WalkedFile};
 use crate::model::names::{entry, tree};
+use crate::model::quotas::room::may_list;
 use crate::model::schema::ROOT;
 use crate::model::search::query::Query;
 use crate::model::search::ranges::{Found, NameRange, RangeWalk, Scope};
@@ -58,18 +59,40 @@ pub(crate) fn search(
         Some(position) if search.page.has_room(asked.limit) => position,
         position => return Ok(search.finish_walk(position.as_deref())?),
     };
-    if let Some(scope) = scope(connection, start, asked.directories)?
+    let scope = scope(connection, start, asked.directories)?;
+    // Hidden names can make the index give up, and the progress would show that (P9).
+    let hides_method =
+        scope.is_some() && !filter.pattern.index_texts().is_empty() && !sees_buckets(connection, caller, asked, start)?;
+    let first_progress = search.page.progress;
+    if let Some(scope) = scope
         && let Some(ranges) = index(&scope.buckets, filter.pattern)?
         && let Some(mut walk) =
             RangeWalk::new(connection, &scope, (ranges, filter.pattern), &position, asked.budget.clone())?
         && search.prefers_ranges(walk.visible_ranges())?
     {
         search.walk_ranges(&mut walk)?;
+        if hides_method {
+            search.page.progress = first_progress;
+        }
         return Ok(search.page.with_next_position(walk.position()));
     }
     let rest = Listing { position: Some(&position), ..asked.clone() };
     let position = search.walk_tree(&rest)?;
-    Ok(search.finish_walk(position.as_deref())?)
+    // The token of a walk that has used up its budget shows the method anyway.
+    let is_paused = position.is_some() && search.page.has_room(asked.limit);
+    let mut page = search.finish_walk(position.as_deref())?;
+    if hides_method && !is_paused {
+        page.progress = first_progress;
+    }
+    Ok(page)
+}
+
+/// Whether `caller` may list every name in the buckets that a search from `start` covers.
+fn sees_buckets(connection: &Connection, caller: Caller, asked: &Listing<'_>, start: &Start) -> rusqlite::Result<bool> {
+    match asked.path.bucket() {
+        Some(name) => may_list(connection, caller, &format!("/{name}")),
+        None => Ok(start.visible.subtrees().all(|subtree| subtree.matches('/').count() <= 1)),
+    }
 }
 
 /// One page of a search in progress. Paths are relative to `start`.

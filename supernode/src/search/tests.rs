@@ -192,6 +192,30 @@ fn progress_of_a_search_does_not_depend_on_hidden_names() {
 }
 
 #[test]
+fn only_a_caller_who_sees_the_whole_bucket_learns_that_the_index_gave_up() {
+    let group = project();
+    let place = tempfile::tempdir().unwrap();
+    let index = SearchIndex::new(place.path(), Cipher::NONE);
+    while index.update(&group.tables).unwrap() != Progress::Current {}
+    let pattern = Query::parse("secret", Matching::default()).unwrap();
+    let filter = Filter::by_name(&pattern);
+    let is_same = |user: &str, at: &str| {
+        let path = at.parse().unwrap();
+        let [indexed, walked] = [false, true].map(|gives_up| {
+            let ranges = |buckets: &[BucketId], query: &Query| {
+                if gives_up { Ok(None) } else { index.ranges(&group.tables, buckets, query) }
+            };
+            let asked = Listing::first_page(&path, 10, 100);
+            search(&group.tables, group.as_caller(user), &asked, &filter, ranges).unwrap()
+        });
+        indexed.progress == walked.progress && indexed.token == walked.token
+    };
+    for at in ["/", "/ada", "/ada/team"] {
+        assert_eq!(["bob", "ada"].map(|user| is_same(user, at)), [true, false], "{at}");
+    }
+}
+
+#[test]
 fn tree_without_files_is_not_read() {
     let mut group = TestGroup::new();
     for number in 0..50 {

@@ -85,7 +85,7 @@ impl Query {
     }
 
     /// Substrings of the base letters of every matching name. None is empty.
-    pub(super) fn index_texts(&self) -> Vec<String> {
+    pub(crate) fn index_texts(&self) -> Vec<String> {
         self.texts.iter().map(|text| base_letters(text)).filter(|text| !text.is_empty()).collect()
     }
 }
