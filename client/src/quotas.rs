@@ -186,24 +186,42 @@ impl Quotas<'_> {
     /// # Errors
     /// Those of [`Quotas::list`] and [`Quotas::set`], except `Denied` for a change and `NotFound`.
     pub async fn adopt_tree(self, from: &RemotePath, to: &RemotePath) -> Result<Vec<PathQuota>, Error> {
-        let quotas = match self.list(from).all().await {
-            // The supernodes of release 0.4.0 have no such quotas.
-            Err(error) if error.error_code() == ErrorCode::FeatureLevel || error.kind() == Kind::NotFound => Vec::new(),
-            quotas => quotas?,
-        };
         let mut refused = Vec::new();
-        for quota in quotas {
-            let below = quota.path.strip_prefix(from.as_str()).filter(|rest| rest.is_empty() || rest.starts_with('/'));
-            let target = below.and_then(|below| format!("{to}{below}").parse::<RemotePath>().ok());
-            let Some(target) = target.filter(|target| target.components().count() > 1) else { continue };
+        for quota in self.list_moved(from, to).await? {
+            let Ok(target) = quota.path.parse::<RemotePath>() else { continue };
             match self.adopt(&target, quota.limit_bytes, quota.limit_files).await {
-                Err(error) if matches!(error.kind(), Kind::Denied | Kind::NotFound) => {
-                    refused.push(PathQuota { path: target.to_string(), ..quota });
-                }
+                Err(error) if matches!(error.kind(), Kind::Denied | Kind::NotFound) => refused.push(quota),
                 result => result?,
             }
         }
         Ok(refused)
+    }
+
+    /// Returns the quotas that [`Quotas::adopt_tree`] would set, each with its new path.
+    ///
+    /// # Errors
+    /// The same as for [`Quotas::list_all`].
+    pub async fn list_moved(self, from: &RemotePath, to: &RemotePath) -> Result<Vec<PathQuota>, Error> {
+        let moved = |quota: PathQuota| {
+            let below = quota.path.strip_prefix(from.as_str()).filter(|it| it.is_empty() || it.starts_with('/'))?;
+            let target = format!("{to}{below}").parse::<RemotePath>().ok()?;
+            (target.components().count() > 1).then(|| PathQuota { path: target.to_string(), ..quota })
+        };
+        Ok(self.list_all(from).await?.into_iter().filter_map(moved).collect())
+    }
+
+    /// Returns all pages of [`Quotas::list`]. The result is empty if `path` is not found, and with a supernode of
+    /// 0.4.0, which has no such quotas.
+    ///
+    /// # Errors
+    /// `Denied` without a valid token.
+    pub async fn list_all(self, path: &RemotePath) -> Result<Vec<PathQuota>, Error> {
+        match self.list(path).all().await {
+            Err(error) if error.error_code() == ErrorCode::FeatureLevel || error.kind() == Kind::NotFound => {
+                Ok(Vec::new())
+            }
+            quotas => quotas,
+        }
     }
 
     /// Lists the quotas above, at and below `path` that the caller may see, by bucket and then by path.

@@ -69,6 +69,7 @@ pub(super) async fn move_entry(caller: Caller, Json(request): Json<Move>) -> Res
     refuse_snapshot(&caller, from.bucket()).await?;
     refuse_snapshot(&caller, to.bucket()).await?;
     if request.between_buckets {
+        copy::check_quotas_follow(&caller, &from, &to).await?;
         return Ok(Json(copy::move_to(&caller, &from, &to, request.replace).await?));
     }
     match caller.rename(&from, &to, request.replace).await {

@@ -193,6 +193,9 @@ struct Transfer {
 
 impl Transfer {
     async fn run(&self, to: &RemotePath, old: Option<Entry>, overwrites: bool) -> Result<(), Problem> {
+        if self.verb == Verb::Move && !self.source.is_file() {
+            copy::check_quotas_follow(&self.caller, &self.source.path, to).boxed().await?;
+        }
         // A move between buckets can still fail after its copy.
         let is_one_step =
             self.source.is_file() && (self.verb != Verb::Move || self.source.path.bucket() == to.bucket());

@@ -86,6 +86,22 @@ pub(crate) async fn move_to(
     Ok(caller.stat(&moved.path).await.unwrap_or(moved))
 }
 
+/// Refuses a move of `from` to another bucket if a directory would lose its quota. A reply cannot carry a warning.
+pub(crate) async fn check_quotas_follow(caller: &Caller, from: &RemotePath, to: &RemotePath) -> Result<(), Problem> {
+    if from.bucket() == to.bucket() || from.components().count() < 2 {
+        return Ok(());
+    }
+    for quota in Box::pin(caller.quotas().list_moved(from, to)).await? {
+        let parent = quota.path.parse::<RemotePath>()?.parent().unwrap_or_else(RemotePath::root);
+        if !caller.grants().explain_rights(&parent, None).await?.rights.contains(Rights::MANAGE) {
+            let detail = format!("{} would lose its quota: setting it needs the right manage at {parent}", quota.path);
+            let problem = Problem::new(StatusCode::FORBIDDEN, ErrorCode::Denied, detail);
+            return Err(problem.hint("to move the files without the quota, copy them and then delete them"));
+        }
+    }
+    Ok(())
+}
+
 /// Fails as the supernodes would, and returns whether the caller may stat `path`.
 async fn require(caller: &Caller, path: &RemotePath, right: Rights, verb: &str) -> Result<bool, Problem> {
     let own = caller.grants().explain_rights(path, None).await?.rights;

@@ -48,7 +48,12 @@ fn trees_are_copied_and_moved_within_and_between_buckets() {
     site.run("delete -r /copier-other/tree --yes").ok();
 
     site.run("quota set /copier/tree/a 1GiB").ok();
-    assert_eq!(post("move", request, 200)["path"], "/copier-other/tree");
+    // A default key lacks the right manage.
+    let refusal = post("move", request.clone(), 403).to_string();
+    assert!(refusal.contains("/copier-other/tree/a would lose its quota"), "{refusal}");
+    web.get("/api/v1/stat?path=/copier-other/tree").expect(404);
+    let manager = web.with_key(&site.run("key create --json --rights list,read,write,delete,manage").ok().json());
+    assert_eq!(call(&manager, "POST move", request).expect(200).json()["path"], "/copier-other/tree");
     let quotas = web.get("/api/v1/quotas?path=/copier-other/tree").expect(200).json()["items"].take();
     let quotas = quotas.as_array().unwrap();
     assert!(quotas.iter().any(|it| it["path"] == "/copier-other/tree/a" && it["limit_bytes"] == 1 << 30), "{quotas:?}");
