@@ -23,11 +23,11 @@ use futures::future::{BoxFuture, ready};
 use futures::{FutureExt, StreamExt, stream};
 use parking_lot::Mutex;
 use proto::error::ErrorCode;
-use proto::mounts::v1::Space;
 
 use super::dead_properties::{self, Edit, WINDOWS};
 use super::locks::Lock;
 use super::metadata::Metadata;
+use super::quota::{Figures, FolderSpace};
 use super::target::Target;
 use super::{url, xml};
 use crate::problem::Problem;
@@ -47,7 +47,7 @@ pub(super) struct Shared {
 #[derive(Default)]
 pub(super) struct Known {
     pub(super) locks: Vec<Lock>,
-    pub(super) space: Option<Space>,
+    pub(super) space: Option<FolderSpace>,
     /// The properties that the request names; `None` if it wants all.
     pub(super) selection: Option<Vec<DavProp>>,
     /// The request wants no values.
@@ -62,6 +62,8 @@ pub(super) struct State {
     is_file: bool,
     /// The dates of that entry that the library cannot format.
     early_dates: Vec<DavProp>,
+    /// The space of that entry, if it is a folder and the request names a quota property.
+    figures: Option<Figures>,
     /// The changes of a PROPPATCH, which are not stored yet.
     pub(super) edit: Edit,
     /// The lock that a LOCK has taken.
@@ -106,16 +108,13 @@ impl Backend {
         self.0.state.lock().failure.take().map_or(Ok(()), Err)
     }
 
-    fn used_bytes(&self) -> Option<(u64, u64)> {
-        self.0.known.space.as_ref().map(|it| (it.total_bytes.saturating_sub(it.free_bytes), it.total_bytes))
-    }
-
     /// A missing target appears as an empty file, which LOCK creates afterwards.
-    fn describe(&self, entry: Option<&Entry>) -> FsFuture<'static, Box<dyn DavMetaData>> {
+    fn describe(&self, entry: Option<&Entry>, figures: Option<Figures>) -> FsFuture<'static, Box<dyn DavMetaData>> {
         let mut state = self.0.state.lock();
         state.properties = entry.map(dead_properties::stored).unwrap_or_default();
         state.is_file = entry.is_some_and(Entry::is_file);
-        let metadata = entry.map(|entry| Metadata::new(entry, self.used_bytes().unwrap_or_default().0));
+        state.figures = figures;
+        let metadata = entry.map(Metadata::new);
         state.early_dates = metadata.as_ref().map(Metadata::early_dates).unwrap_or_default();
         ready(Ok(Box::new(metadata.unwrap_or_default()) as Box<dyn DavMetaData>)).boxed()
     }
@@ -127,7 +126,7 @@ impl Backend {
             ("DAV:", "creationdate" | "getlastmodified" | "getcontenttype" | "resourcetype") => true,
             ("DAV:", "lockdiscovery" | "supportedlock") => true,
             ("DAV:", "getcontentlength" | "getetag") => state.is_file,
-            ("DAV:", "quota-used-bytes" | "quota-available-bytes") => self.0.known.space.is_some(),
+            ("DAV:", "quota-used-bytes" | "quota-available-bytes") => state.figures.is_some(),
             (WINDOWS, "Win32CreationTime" | "Win32LastModifiedTime" | "Win32FileAttributes") => true,
             _ => state.properties.contains_key(&dead_properties::key(property)),
         };
@@ -155,7 +154,16 @@ impl DavDirEntry for Member {
     }
 
     fn metadata(&self) -> FsFuture<'_, Box<dyn DavMetaData>> {
-        self.0.describe(Some(&self.1))
+        let Self(backend, entry) = self;
+        let Shared { target, known, .. } = &*backend.0;
+        let Some(space) = &known.space else { return backend.describe(Some(entry), None) };
+        Box::pin(async move {
+            let figures = space.of_member(target, entry).await.unwrap_or_else(|problem| {
+                backend.fail(problem);
+                None
+            });
+            backend.describe(Some(entry), figures).await
+        })
     }
 }
 
@@ -166,7 +174,7 @@ impl DavFileSystem for Backend {
     }
 
     fn metadata<'a>(&'a self, _: &'a DavPath) -> FsFuture<'a, Box<dyn DavMetaData>> {
-        self.describe(self.0.target.entry.as_ref())
+        self.describe(self.0.target.entry.as_ref(), self.0.known.space.as_ref().map(|space| space.figures))
     }
 
     fn read_dir<'a>(&'a self, _: &'a DavPath, _: ReadDirMeta) -> FsFuture<'a, FsStream<Box<dyn DavDirEntry>>> {
@@ -185,12 +193,13 @@ impl DavFileSystem for Backend {
         let state = self.0.state.lock();
         let Known { selection, wants_names, .. } = &self.0.known;
         let all = state.properties.values().filter(|_| selection.is_none()).filter_map(|it| dead_properties::parse(it));
-        let is_selected = |date: &&DavProp| {
+        let is_selected = |live: &DavProp| {
             selection
                 .as_ref()
-                .is_none_or(|all| all.iter().any(|it| it.name == date.name && it.namespace == date.namespace))
+                .is_none_or(|all| all.iter().any(|it| it.name == live.name && it.namespace == live.namespace))
         };
-        let all = all.chain(state.early_dates.iter().filter(is_selected).cloned());
+        let quota = state.figures.into_iter().flat_map(|figures| figures.properties(&self.0.target));
+        let all = all.chain(state.early_dates.iter().cloned().chain(quota).filter(is_selected));
         ready(Ok(all.map(|it| if *wants_names { DavProp { xml: None, ..it } } else { it }).collect())).boxed()
     }
 
@@ -216,9 +225,5 @@ impl DavFileSystem for Backend {
             statuses.push((StatusCode::OK, property));
         }
         ready(Ok(statuses)).boxed()
-    }
-
-    fn get_quota(&self) -> FsFuture<'_, (u64, Option<u64>)> {
-        ready(self.used_bytes().map(|(used, total)| (used, Some(total))).ok_or(FsError::NotImplemented)).boxed()
     }
 }

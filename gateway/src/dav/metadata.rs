@@ -22,11 +22,10 @@ pub(super) struct Metadata {
 }
 
 impl Metadata {
-    /// `dav-server` reports the length of a directory as its `quota-used-bytes`.
-    pub(super) fn new(entry: &Entry, used_bytes: u64) -> Self {
+    pub(super) fn new(entry: &Entry) -> Self {
         Self {
             is_directory: !entry.is_file(),
-            bytes: if entry.is_file() { entry.size().get() + u64::from(entry.is_lost()) } else { used_bytes },
+            bytes: entry.size().get() + u64::from(entry.is_lost()),
             // Sync tools then replace a lost file instead of skipping it (P14).
             mtime_millis: if entry.is_lost() { 0 } else { entry.mtime_millis().min(DATE_MILLIS_MAX.cast_signed()) },
             etag: etag(entry),

@@ -11,6 +11,7 @@ mod if_header;
 mod lock_system;
 mod locks;
 mod metadata;
+mod quota;
 mod target;
 mod url;
 mod xml;

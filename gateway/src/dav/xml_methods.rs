@@ -9,12 +9,13 @@ use client::upload::{Condition, UploadOptions};
 use dav_server::fs::DavProp;
 use futures::TryStreamExt;
 use proto::error::ErrorCode;
-use proto::mounts::v1::{Space, Step};
+use proto::mounts::v1::Step;
 use quick_xml::escape::escape;
 use tokio::io::AsyncWriteExt;
 use xmltree::Element;
 
 use super::backend::{Backend, Known};
+use super::quota::FolderSpace;
 use super::target::{Change, Depth, Target};
 use super::{dead_properties, locks, metadata, xml};
 use crate::memory::{Reservation, SMALL_BYTES_MAX};
@@ -68,17 +69,12 @@ pub(super) async fn find_properties(target: Target, body: RequestBody) -> Result
         known.locks = locks::find(&target.caller, &target.path, depth == "1").await?;
     }
     if names("quota-") && !is_file {
-        known.space = Some(space(&target).await?);
+        known.space = Some(FolderSpace::read(&target, depth == "1").await?);
     }
     let (exchange, backend) = (target.caller.exchange.clone(), Backend::new(target, known));
     let (parts, listing) = backend.run(&[("depth", depth)], bytes).await?.into_parts();
     let body = response_body::stream(&exchange, memory, |pipe| relay(backend, listing, pipe)).await?;
     Ok(Response::from_parts(parts, body))
-}
-
-/// The space in the target, which is a directory.
-async fn space(Target { caller, path, .. }: &Target) -> Result<Space, Problem> {
-    Ok(caller.mounts().space(dead_properties::locate(caller, path).await?.1).await?)
 }
 
 /// Collects the library's output, which has one piece per entry, into larger pieces.

@@ -30,8 +30,16 @@ fn interfaces_agree_on_the_room_and_on_the_refusal() {
     let room = web.get("/api/v1/room?path=/room-left/p/new").expect(200).json()["bytes"].take();
     assert!(room["room"] == ROOM_BYTES && room["holder"] == "directory" && room["name"] == "/room-left/p", "{room}");
     let question = r#"<propfind xmlns="DAV:"><prop><quota-available-bytes/></prop></propfind>"#;
-    let answer = web.with("depth", 0).send("PROPFIND", "/dav/room-left/p", question).expect(207).text();
-    assert!(answer.contains(&format!(">{ROOM_BYTES}<")), "{answer}");
+    site.run("mkdir /room-left/p/inner").ok();
+    site.run("mkdir /room-left/p/small").ok();
+    site.run("quota set /room-left/p/small 1KiB").ok();
+    let answer = web.with("depth", 1).send("PROPFIND", "/dav/room-left/p", question).expect(207).text();
+    let folders = Vec::from_iter(answer.split("<D:href>").skip(1));
+    assert_eq!(folders.len(), 3, "{answer}");
+    for folder in folders {
+        let room = if folder.starts_with("/dav/room-left/p/small") { 1024 } else { ROOM_BYTES };
+        assert!(folder.contains(&format!(">{room}<")), "{folder}");
+    }
 
     let body = content(ROOM_BYTES + 1);
     let tus = web.with("upload-metadata", format!("path {}", BASE64_STANDARD.encode("/room-left/p/f")));
