@@ -57,6 +57,9 @@ fn interfaces_agree_on_the_room_and_on_the_refusal() {
     let scratch = site.installation.scratch();
     std::fs::create_dir(scratch.join("tree")).unwrap();
     std::fs::write(scratch.join("tree/f"), &body).unwrap();
+    std::fs::create_dir_all(scratch.join("above/p")).unwrap();
+    std::fs::write(scratch.join("above/p/f"), &body).unwrap();
+    web.send("PUT", "/api/v1/files/room-left/p/empty", "").expect(201);
     web.send("PUT", "/api/v1/files/room-left/outside", &body).expect(201);
     for line in [
         "upload tree/f /room-left/p/f",
@@ -64,6 +67,9 @@ fn interfaces_agree_on_the_room_and_on_the_refusal() {
         "upload -n -r tree /room-left/p",
         "sync -n --up tree /room-left/p",
         "cp -n /room-left/outside /room-left/p/f",
+        "mv -n /room-left/outside /room-left/p/f",
+        "sync -n --up above /room-left",
+        "update -n tree/f /room-left/p/empty",
     ] {
         let mut command = site.caller.command();
         command.args(line.split(' ')).current_dir(scratch).stdin(File::open(scratch.join("tree/f")).unwrap());

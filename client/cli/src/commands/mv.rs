@@ -20,6 +20,7 @@ use crate::output::json::WithExtra;
 use crate::transfer::batch::{BatchResult, RetryCommand, changes_at_once};
 use crate::transfer::destination::{self, DestinationKind, Pair, Targets};
 use crate::transfer::forecast::Forecast;
+use crate::transfer::growth::{Amount, Growth};
 use crate::transfer::remote::{Remote, hint_at_local_paths, parse_writables, profile_of, sources_and_destination};
 use crate::transfer::resolve::{self, NestedSources, ResolvedSources};
 use crate::transfer::rights;
@@ -105,6 +106,27 @@ impl Moves {
         }
         Forecast::of(&self.client, path, removal).await
     }
+
+    /// Checks for a dry run that the directories which the moves within a bucket enter have room.
+    async fn check_room_for_renames(&self, replace: bool) -> Result<(), Failure> {
+        let client = &self.client;
+        let mut growth = Growth::of_renames(client, &self.to).await?;
+        for pair in self.filter_by_bucket(true) {
+            let (entry, to) = pair?;
+            if entry.path == to || !growth.has_directories() {
+                continue;
+            }
+            if growth.is_crossed(&entry.path, &to) {
+                let amount = measure(client, &entry).await?;
+                growth.free(&entry.path, amount);
+                growth.add(&to, amount);
+            }
+            if replace && let Some(replaced) = destination::find(client, &to).await?.filter(Entry::is_file) {
+                growth.free(&to, Amount::file(replaced.size().get()));
+            }
+        }
+        growth.check(client).await
+    }
 }
 
 pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
@@ -134,7 +156,11 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let forecasts = [&forecast, &copies.forecast];
     forecasts.iter().for_each(|forecast| forecast.announce(console, args.dry_run));
     if args.dry_run {
-        return print_plan(console, &moves);
+        print_plan(console, &moves)?;
+        if copies.count() > 0 {
+            Box::pin(copies.check_room(&moves.client)).await?;
+        }
+        return Box::pin(moves.check_room_for_renames(args.replace)).await;
     }
     let print = |from: &RemotePath, moved: &Entry| {
         console.item(&WithExtra { extra: json!({ "from": from.as_str() }), object: moved }, || {
@@ -161,6 +187,16 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     }))?;
     forecasts.iter().for_each(|forecast| forecast.report(console));
     Ok(())
+}
+
+/// The files at and below `entry`. A directory counts as empty if the caller may not see its totals.
+async fn measure(client: &Client, entry: &Entry) -> Result<Amount, Failure> {
+    if entry.is_file() {
+        return Ok(Amount::file(entry.size().get()));
+    }
+    let details = client.files().stat_with_details(&entry.path).await?.details;
+    let totals = details.and_then(|it| Some(Amount { bytes: it.size?.get(), files: it.files? }));
+    Ok(totals.unwrap_or_default())
 }
 
 fn line(console: &Console, from: &RemotePath, to: &RemotePath) -> String {

@@ -67,7 +67,10 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
     let replaced = Replaced { entry: Some(current.clone()), forecast: forecast.into_estimate() };
     replaced.forecast.announce(console, args.dry_run);
     if args.dry_run {
-        return print_plan(console, &args.source, size, &current);
+        print_plan(console, &args.source, size, &current)?;
+        let added_bytes = size.unwrap_or(0).saturating_sub(current.size().get());
+        let checked = connection.client.quotas().check_room(&to, added_bytes, 0).await;
+        return checked.map_err(|error| Failure::from(error).at(to.as_str()));
     }
     let stdin = if is_stdin { args.stdin.peek(context).await? } else { Stdin::Unread(args.stdin) };
     let condition = stdin.condition(if_match.map_or(Condition::Present, Condition::Version), &to, Some(&current))?;

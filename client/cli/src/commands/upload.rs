@@ -28,7 +28,7 @@ use crate::transfer::destination;
 use crate::transfer::directory_order::{DirectoryOrder, Turn};
 use crate::transfer::directory_times::DirectoryTimes;
 use crate::transfer::forecast::Replaced;
-use crate::transfer::growth::Growth;
+use crate::transfer::growth::{Amount, Growth};
 use crate::transfer::parallel::{self, Job, TransferOptions};
 use crate::transfer::remote::{Remote, sources_and_destination};
 use crate::transfer::resume::ResumeStates;
@@ -305,7 +305,7 @@ fn print_skipped(context: &Context, left_out: SkippedCounts) {
     }
 }
 
-/// Prints the plan, and then fails if the quotas at `destination` have no room for it.
+/// Prints the plan, and then fails if the quotas at and below `destination` have no room for it.
 async fn print_plan(
     context: &Context,
     client: &Client,
@@ -315,8 +315,9 @@ async fn print_plan(
 ) -> Result<(), Failure> {
     let console = &context.console;
     let mut parts = BatchResult::new(context, "planned");
-    // The replaced files matter only if the upload does not fit beside them.
-    let is_tight = plan.may_exceed_quota(client, destination).await?;
+    let mut growth = Growth::of_writes(client, destination).await?;
+    // The replaced files matter only if the upload may not fit beside them.
+    let is_tight = growth.has_directories() || plan.may_exceed_quota(client, destination).await?;
     let find_replaced = |job: Job<Work>| async move {
         let there = match &job.work {
             Work::File(Item { to, .. }) | Work::Link { to, .. } if is_tight && may_stat => {
@@ -327,7 +328,6 @@ async fn print_plan(
         Ok::<_, Failure>((job, there.filter(Entry::is_file).map(|entry| entry.size().get())))
     };
     let mut jobs = pin!(plan.jobs.map_ok(find_replaced).try_buffered(LOOKUPS_AT_ONCE));
-    let mut growth = Growth::default();
     while let Some((job, replaced_bytes)) = jobs.try_next().await? {
         let (source, to) = match job.work {
             Work::File(item) => (item.source(), item.to),
@@ -338,9 +338,9 @@ async fn print_plan(
                 continue;
             }
         };
-        growth.add_file(job.size.unwrap_or(0));
+        growth.add(&to, Amount::file(job.size.unwrap_or(0)));
         if let Some(bytes) = replaced_bytes {
-            growth.free_file(bytes);
+            growth.free(&to, Amount::file(bytes));
         }
         let planned = json!({ "source": source, "path": to.as_str(), "size": job.size, "dry_run": true });
         console.item(&planned, || {
@@ -352,7 +352,7 @@ async fn print_plan(
     print_skipped(context, plan.walking.await?);
     parts.finish(None)?;
     if is_tight {
-        growth.check(client, destination).await?;
+        growth.check(client).await?;
     }
     Ok(())
 }

@@ -22,7 +22,7 @@ use crate::transfer::batch::BatchResult;
 use crate::transfer::directory_order::{DirectoryOrder, Turn};
 use crate::transfer::directory_times::DirectoryTimes;
 use crate::transfer::forecast::Forecast;
-use crate::transfer::growth::Growth;
+use crate::transfer::growth::{Amount, Growth};
 use crate::transfer::parallel::{self, Job, TransferTotals};
 use crate::transfer::spool::{Spool, SpoolStorage};
 use crate::transfer::{destination, rights};
@@ -111,7 +111,6 @@ pub(crate) struct CopyPlan {
     order: DirectoryOrder,
     /// The fate of the replaced files.
     pub(crate) forecast: Forecast,
-    growth: Growth,
     /// The path whose quotas all targets count against.
     destination: RemotePath,
 }
@@ -142,7 +141,6 @@ impl CopyPlan {
             directories: Spool::new(place),
             order: DirectoryOrder::default(),
             forecast: Forecast::default(),
-            growth: Growth::default(),
             destination: destination.clone(),
         };
         let checks = futures::stream::iter(listed.reader()).map(|record| compare(client, record, existing));
@@ -154,12 +152,6 @@ impl CopyPlan {
             if item.source.is_file() && item.same.is_none() {
                 let bytes = written.written_bytes.saturating_add(item.source.size().get());
                 written = Removal::by_writing(written.written_files + 1, bytes);
-                if !item.is_marker() {
-                    plan.growth.add_file(item.source.size().get());
-                }
-            }
-            if let Some(bytes) = record.existing_bytes {
-                plan.growth.free_file(bytes);
             }
             if record.replaces {
                 first_replaced.get_or_insert(item.to.clone());
@@ -175,7 +167,18 @@ impl CopyPlan {
 
     /// For a dry run. Errors: `E_QUOTA`.
     pub(crate) async fn check_room(&self, client: &Client) -> Result<(), Failure> {
-        self.growth.check(client, &self.destination).await
+        let mut growth = Growth::of_writes(client, &self.destination).await?;
+        for record in [&self.shared, &self.transfers, &self.colliding].into_iter().flat_map(Spool::reader) {
+            let record = record?;
+            let item = record.item()?;
+            if item.source.is_file() && item.same.is_none() && !item.is_marker() {
+                growth.add(&item.to, Amount::file(item.source.size().get()));
+            }
+            if let Some(bytes) = record.existing_bytes {
+                growth.free(&item.to, Amount::file(bytes));
+            }
+        }
+        growth.check(client).await
     }
 
     fn add(&self, record: &Record, item: Item) -> Result<(), Failure> {

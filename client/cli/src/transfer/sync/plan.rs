@@ -18,7 +18,7 @@ use crate::output::failure::Failure;
 use crate::transfer::enclosing::is_below;
 use crate::transfer::forecast;
 use crate::transfer::glob::Selection;
-use crate::transfer::growth::Growth;
+use crate::transfer::growth::{Amount, Growth};
 use crate::transfer::local_target::RENAMING_PREFIX;
 use crate::transfer::name_collisions;
 use crate::transfer::parallel::{Job, TransferTotals};
@@ -150,22 +150,24 @@ pub(crate) async fn warn_if_not_kept(
 /// Checks for a dry run that the quotas have room for the uploads of `phases`. The extra files are deleted only after
 /// them, so they give no room.
 pub(crate) async fn check_room(client: &Client, roots: &Roots, phases: &[Steps]) -> Result<(), Failure> {
-    let mut growth = Growth::default();
+    let mut growth = Growth::of_writes(client, &roots.remote_path("")?).await?;
     for steps in phases.iter().filter(|steps| matches!(steps.phase, Phase::BlockingFiles | Phase::Files)) {
         for difference in steps.differences.reader() {
             let Step { action, size, difference, .. } = steps.phase.step(roots.direction, difference?);
             if difference.failure().is_some() || !matches!(action, Action::Upload | Action::Delete) {
                 continue;
             }
+            // The plan has reported a name that is no valid path.
+            let Ok(path) = roots.remote_path(difference.relative()) else { continue };
             if action == Action::Upload {
-                growth.add_file(size);
+                growth.add(&path, Amount::file(size));
             }
             if let Some(stored) = difference.remote.filter(|stored| stored.kind() != Kind::Directory) {
-                growth.free_file(stored.size);
+                growth.free(&path, Amount::file(stored.size));
             }
         }
     }
-    growth.check(client, &roots.remote_path("")?).await
+    growth.check(client).await
 }
 
 fn first_remote_file(phases: &[Steps]) -> Option<Difference> {
