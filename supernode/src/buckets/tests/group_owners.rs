@@ -135,7 +135,7 @@ fn member_with_manage_shares_configures_and_deletes_the_bucket() {
     let deletion = || Change::DeleteBucket("project".into());
     assert_eq!(group.grant("ada", "/project", "bob", Rights::READ), "E_DENIED");
     assert_eq!(group.configure_bucket("ada", "project", only!(trash_strict: true)), "E_DENIED");
-    assert_eq!(group.change("ada", deletion()), "E_BUCKET_NOT_FOUND");
+    assert_eq!(group.change("ada", deletion()), "E_DENIED");
 
     ok(group.grant("root", "/project", "ada", Rights::MANAGE));
     ok(group.grant("ada", "/project", "bob", Rights::MANAGE));

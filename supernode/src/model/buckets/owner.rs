@@ -46,10 +46,17 @@ pub(crate) fn shows_usage_to(tables: &Connection, owner: UserId, caller: Caller)
 }
 
 /// The user who counts as the owner when `caller` deletes the bucket `name` of `owner`.
+/// Errors: `Denied` for a member without `manage`, who already knows that the bucket exists.
 pub(crate) fn acting(tables: &Connection, caller: Caller, name: &str, owner: UserId) -> Result<UserId, ApplyError> {
-    let manages = is_member(tables, owner, caller)?
-        && rules::rights(tables, caller, &by_key::bucket_path(name)?)?.contains(Rights::MANAGE);
-    Ok(if manages { caller.id } else { owner })
+    if caller.admin || !is_member(tables, owner, caller)? {
+        return Ok(owner);
+    }
+    let path = by_key::bucket_path(name)?;
+    if rules::rights(tables, caller, &path)?.contains(Rights::MANAGE) {
+        return Ok(caller.id);
+    }
+    let refusal = Refusal::needs_rights(path.as_str(), Rights::MANAGE);
+    Err(refusal.hint("a group owns it, so only an administrator or a member with `manage` can delete it").into())
 }
 
 /// Whether `owner` is a group of `caller`, who uses no access key.

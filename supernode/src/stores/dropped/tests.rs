@@ -72,7 +72,7 @@ fn only_members_with_manage_drop_and_restore_the_store_of_a_group() {
     ok(create(&mut group, log::CreateStore { owner: "group:lab".into(), ..store("db", 7) }));
     let owner = group.bucket("db").owner;
     ok(group.grant("root", "/db", "bob", Rights::ALL));
-    assert_eq!(["ada", "bob"].map(|user| drop_store(&mut group, user, "db")), ["E_KV_STORE_NOT_FOUND"; 2]);
+    assert_eq!(["ada", "bob"].map(|user| drop_store(&mut group, user, "db")), ["E_DENIED", "E_KV_STORE_NOT_FOUND"]);
     assert_eq!(group.change("root", Change::DeleteGroup("lab".into())), "E_GROUP_OWNS_BUCKETS");
 
     ok(group.grant("root", "/db", "ada", Rights::MANAGE));
