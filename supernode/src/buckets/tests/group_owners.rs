@@ -89,6 +89,21 @@ fn only_administrators_give_buckets_to_existing_groups() {
 }
 
 #[test]
+fn group_name_without_its_prefix_is_refused_with_the_spelling() {
+    let mut group = with_project();
+    let bucket = log::CreateBucket { name: "second".into(), owner: "lab".into(), quota_bytes: None };
+    let creation = Command::ChangeAccess(log::ChangeAccess {
+        caller: Some(group.caller("root")),
+        wall_millis: 7,
+        change: Some(Change::CreateBucket(bucket)),
+    });
+    let refusal = group.run(creation).unwrap_err();
+    assert_eq!(refusal.code(), "E_USER_NOT_FOUND");
+    assert_eq!(refusal.hint_text(), "for the group of that name, write group:lab");
+    assert_eq!(create_for(&mut group, "bob", "second", "lab"), "E_DENIED");
+}
+
+#[test]
 fn leaving_the_group_ends_keys_and_open_uploads() {
     let mut group = with_project();
     let key = group.create_key("ada", "/project", Rights::OF_MEMBERS).unwrap();

@@ -20,7 +20,10 @@ use crate::model::upgrade::old_levels;
 /// The owner `USER` or `group:NAME`.
 /// Errors: `NotFound`.
 pub(crate) fn by_name(tables: &Connection, name: &str) -> Result<User, ApplyError> {
-    let Some(name) = group_in(tables, name)? else { return user::require_by_name(tables, name) };
+    let Some(name) = group_in(tables, name)? else {
+        check_prefix(tables, name)?;
+        return user::require_by_name(tables, name);
+    };
     let group = group::by_name(tables, name)?.ok_or_else(|| Refusal::no_group(name))?;
     Ok(user::by_id(tables, group.id)?.ok_or_else(|| Refusal::no_group(name))?)
 }
@@ -29,10 +32,24 @@ pub(crate) fn by_name(tables: &Connection, name: &str) -> Result<User, ApplyErro
 /// group, because its buckets count against nobody's quota.
 pub(crate) fn of_new(tables: &Connection, caller: Caller, name: &str) -> Result<User, ApplyError> {
     if group_in(tables, name)?.is_none() {
+        if caller.admin && caller.key.is_none() {
+            check_prefix(tables, name)?;
+        }
         return user::account(tables, caller, name);
     }
     check(caller, Action::Administer("create buckets for groups"))?;
     by_name(tables, name)
+}
+
+/// Refuses a `name` that only a group has, with the spelling that selects the group. Only for administrators (P9).
+fn check_prefix(tables: &Connection, name: &str) -> Result<(), ApplyError> {
+    if level_of_tables(tables)? >= levels::GROUP_OWNERS
+        && user::by_name(tables, name)?.is_none()
+        && group::by_name(tables, name)?.is_some()
+    {
+        return Err(Refusal::no_user(name).hint(format!("for the group of that name, write group:{name}")).into());
+    }
+    Ok(())
 }
 
 /// Below the level, `group:NAME` is refused as an unknown user (P12).
