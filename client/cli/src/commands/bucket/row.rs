@@ -2,6 +2,7 @@
 
 use client::buckets::{BucketDetails, UsageBreakdown};
 use common::units::ByteCount;
+use proto::account::owning_group;
 
 use super::options::setting_cells;
 use crate::output::console::Console;
@@ -14,7 +15,7 @@ pub(super) fn describe_copies(details: &BucketDetails) -> String {
 }
 
 /// Describes the bucket's usage and quota. Adds the owner's usage and quota if the bucket has its own quota or a
-/// different usage.
+/// different usage. A group has no quota.
 fn usage(details: &BucketDetails) -> String {
     let describe = |used: ByteCount, quota: Option<ByteCount>| match quota {
         Some(quota) => format!("{used} of {quota}"),
@@ -23,6 +24,7 @@ fn usage(details: &BucketDetails) -> String {
     let of_owner = describe(details.owner_used, details.owner_quota);
     match details.quota {
         _ if details.usage_hidden => describe_room(details),
+        quota if owning_group(&details.owner).is_some() => describe(details.used, quota),
         None if details.used == details.owner_used => of_owner,
         quota => format!("{} (owner: {of_owner})", describe(details.used, quota)),
     }
@@ -76,6 +78,8 @@ mod tests {
         details.quota = Some(ByteCount::new(3));
         details.used = ByteCount::new(2);
         assert_eq!(usage(&details), "2 B of 3 B (owner: 5 B of 9 B)");
+        details.owner = "group:lab".to_owned();
+        assert_eq!(usage(&details), "2 B of 3 B");
         assert_eq!(usage(&Bucket::default().into()), "-");
     }
 
