@@ -36,6 +36,15 @@ fn parse_date(text: &str) -> Option<i64> {
     Some(date.midnight().as_utc().unix_timestamp() * 1000)
 }
 
+/// Like [`parse_date`], with an optional time of day in UTC: `2026-11-21 12:30:00` or `2026-11-21T12:30Z`.
+fn parse_date_and_time(text: &str) -> Option<i64> {
+    let (day, clock) = text.trim().trim_end_matches('Z').split_once([' ', 'T']).unwrap_or((text.trim(), "0"));
+    let mut parts = clock.splitn(3, ':');
+    let [hour, minute, second] = [(); 3].map(|()| parts.next().map_or(Some(0), |part| part.parse().ok()));
+    let since_midnight = Time::from_hms(hour?, minute?, second?).ok()? - Time::MIDNIGHT;
+    Some(parse_date(day)? + since_midnight.whole_seconds() * 1000)
+}
+
 /// Formats a transfer rate, for example `1.2 GiB/s`.
 pub fn rate(bytes: u64, span: Duration) -> String {
     let seconds = span.as_secs_f64();
@@ -76,7 +85,8 @@ pub fn size_range(text: &str) -> Result<(Option<ByteCount>, Option<ByteCount>), 
     }
 }
 
-/// Parses a past time: an age (`1y`, `7d`, `36h`, `10m`) before `now`, or a date (`2026-11-21`, UTC).
+/// Parses a past time: an age (`1y`, `7d`, `36h`, `10m`) before `now`, or a date in UTC (`2026-11-21`,
+/// `2026-11-21 12:30:00`).
 pub fn time(text: &str, now: WallTime) -> Result<WallTime, Failure> {
     Ok(WallTime::from_millis(time_millis(text, now)?.max(0).cast_unsigned()))
 }
@@ -87,21 +97,15 @@ pub(crate) fn time_millis(text: &str, now: WallTime) -> Result<i64, Failure> {
     if let Some(age_millis) = text.parse::<Span>().ok().map(Span::as_millis).or_else(in_years) {
         return Ok(now.as_millis().cast_signed().saturating_sub_unsigned(age_millis));
     }
-    parse_date(text).ok_or_else(|| {
+    parse_date_and_time(text).ok_or_else(|| {
         Failure::usage(format!("'{text}' is neither an age nor a date"))
-            .hint("use for example 36h, 7d, 1y or 2026-11-21")
+            .hint("use for example 36h, 7d, 1y, 2026-11-21 or '2026-11-21 12:30' (UTC)")
     })
 }
 
 /// Parses a future time: a duration (`30d`) after `now`, or a date in UTC (`2027-01-31`, `2027-01-31 12:00:00`).
 pub(crate) fn future_time(text: &str, now: WallTime) -> Result<WallTime, Failure> {
-    let from_date = || {
-        let (day, clock) = text.trim().trim_end_matches('Z').split_once([' ', 'T']).unwrap_or((text.trim(), "0"));
-        let mut parts = clock.splitn(3, ':');
-        let [hour, minute, second] = [(); 3].map(|()| parts.next().map_or(Some(0), |part| part.parse().ok()));
-        let since_midnight = Time::from_hms(hour?, minute?, second?).ok()? - Time::MIDNIGHT;
-        Some(u64::try_from(parse_date(day)?).ok()? + since_midnight.whole_seconds().unsigned_abs() * 1000)
-    };
+    let from_date = || u64::try_from(parse_date_and_time(text)?).ok();
     let millis = text.parse::<Span>().ok().map(|span| now.as_millis().saturating_add(span.as_millis()));
     millis.or_else(from_date).map(WallTime::from_millis).filter(|time| *time > now).ok_or_else(|| {
         Failure::usage(format!("'{text}' is neither a duration nor a future date"))
@@ -245,7 +249,11 @@ mod tests {
         assert_eq!(time("1970-01-03", now).unwrap(), WallTime::from_millis(2 * 86_400_000));
         assert_eq!(time_millis("11d", now).unwrap(), -86_400_000);
         assert_eq!(time_millis("2y", now).unwrap(), time_millis("730d", now).unwrap());
-        for text in ["yesterday", "y", "-1y", "1.5y", "18446744073709551615y"] {
+        for millis in [-1000, 1_795_227_088_000] {
+            assert_eq!(time_millis(&date_of_millis(millis), now).unwrap(), millis);
+        }
+        assert_eq!(time_millis("1970-01-01T00:01:00Z", now).unwrap(), 60_000);
+        for text in ["yesterday", "2026-11-21 24:00", "y", "-1y", "1.5y", "18446744073709551615y"] {
             assert!(time(text, now).is_err(), "{text}");
         }
     }
