@@ -220,6 +220,7 @@ async fn supernodes_that_ignore_criteria_cause_no_wrong_result() {
         let found = user.dbfs(&["search", "/me", "*", criterion[0], criterion[1]]).await.succeeds();
         assert_eq!(found, "/me/a\n", "{criterion:?}");
     }
+    assert_eq!(user.dbfs(&["search", "--owner", "me"]).await.succeeds(), "/me/a\n");
     for criterion in [["--owner", "bob"], ["--owner", "me/7"], ["--older", "1970-01-01"], ["--modified-after", "1d"]] {
         let found = user.dbfs(&["search", "/me", "*", criterion[0], criterion[1]]).await.succeeds();
         assert_eq!(found, "", "{criterion:?}");

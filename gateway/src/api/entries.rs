@@ -79,8 +79,9 @@ pub(super) async fn list_directory(
 #[serde(deny_unknown_fields)]
 pub(super) struct SearchQuery {
     /// A part of the name, or a glob if it contains `*`, `?` or `[`. With a slash, it matches the relative path.
+    /// Default: `*`.
     #[param(example = "*.pdf")]
-    pattern: String,
+    pattern: Option<String>,
     /// The directory to search. Default: `/`.
     #[param(example = "/team")]
     path: Option<String>,
@@ -126,7 +127,7 @@ pub(super) async fn search_files(
     Query(query): Query<SearchQuery>,
 ) -> Result<Json<Page<Entry>>, Problem> {
     let criteria = names::SearchQuery {
-        pattern: query.pattern,
+        pattern: query.pattern.unwrap_or_else(|| "*".to_owned()),
         size_min: query.size_min.map(ByteCount::new),
         size_max: query.size_max.map(ByteCount::new),
         newer: query.newer_millis.map(WallTime::from_millis),

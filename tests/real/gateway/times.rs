@@ -93,7 +93,7 @@ fn search_finds_files_by_either_time() {
         assert_eq!(printed(&site, &format!("search /mtime-search {arguments}")), expected, "{arguments}");
     }
     assert_eq!(site.run("search /mtime-search --modified-after 1d --modified-before 2d").code, 2);
-    let query = "search?path=/mtime-search&pattern=*&mtime_after_millis=-1&mtime_before_millis=1546300800000";
+    let query = "search?path=/mtime-search&mtime_after_millis=-1&mtime_before_millis=1546300800000";
     assert_eq!(listed(&site, query), "rclone s3cmd");
 }
 

@@ -38,8 +38,12 @@ Examples:
 )]
 pub struct Args {
     /// A word or a quoted pattern. An optional PATH before it limits the search to that directory. With a filter by
-    /// size, time, owner or metadata, a PATH needs no pattern
-    #[arg(required = true, num_args = 1..=2, value_name = "PATTERN")]
+    /// size, time, owner or metadata, the pattern is optional
+    #[arg(
+        required_unless_present_any = ["size", "newer", "older", "modified_after", "modified_before", "owner", "meta"],
+        num_args = 1..=2,
+        value_name = "PATTERN"
+    )]
     arguments: Vec<String>,
     /// Ignore letter case and, except with --regex, Unicode form
     #[arg(short, long)]
@@ -140,6 +144,7 @@ pub(crate) async fn run(context: &Context, args: Args) -> Result<(), Failure> {
 fn split_arguments(args: &Args) -> Result<(Option<Remote>, Option<&str>), Failure> {
     let prefers_path = args.owner.is_some() || args.modified_after.is_some() || args.modified_before.is_some();
     match args.arguments.as_slice() {
+        [] => Ok((None, None)),
         [only] => match parse_lone_path(args) {
             Some(place) if prefers_path || place.profile.is_some() => Ok((Some(place), None)),
             _ => Ok((None, Some(only.as_str()))),
