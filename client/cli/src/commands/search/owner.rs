@@ -4,6 +4,7 @@ use std::str::FromStr;
 
 use client::Client;
 use common::path::RemotePath;
+use proto::account::owning_group;
 
 use crate::commands::unix_users;
 use crate::output::failure::Failure;
@@ -42,6 +43,9 @@ impl FromStr for OwnerFilter {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if owning_group(text).is_some() {
+            return Err("a file's owner is the user who wrote it, also in a group's bucket");
+        }
         let is_name = |part: &str| !part.is_empty() && !part.starts_with('-') && !part.contains(['/', '*']);
         match text.split_once('/') {
             None if is_name(text) => Ok(Self { user: Some(text.to_owned()), unix_user: None }),
@@ -69,7 +73,7 @@ mod tests {
         assert_eq!(parse("(removed)"), Some(filter(Some("(removed)"), None)));
         assert_eq!(parse("nas/ann"), Some(filter(Some("nas"), Some("ann"))));
         assert_eq!(parse("*/1001"), Some(filter(None, Some("1001"))));
-        for bad in ["", "*", "/", "nas/", "/1001", "nas/*", "nas/-1", "a/b/c"] {
+        for bad in ["", "*", "/", "nas/", "/1001", "nas/*", "nas/-1", "a/b/c", "group:lab"] {
             assert_eq!(parse(bad), None, "{bad}");
         }
     }
