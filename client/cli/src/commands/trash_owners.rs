@@ -51,11 +51,24 @@ pub(super) async fn print(console: &Console, client: &Client, paths: &[RemotePat
         })
         .await?;
     }
+    if totals.0.is_empty() && !console.is_json() {
+        console.note(&describe_empty(paths));
+    }
     let row = |total: &Total| {
         let user = console.name_out(total.user.as_deref().unwrap_or(REMOVED_NAME));
         vec![user, ByteCount::new(total.bytes).to_string(), total.files.to_string()]
     };
     console.list(&["USER", "SIZE", "FILES"], &totals.largest_first(), row)
+}
+
+/// Without a path, only the caller's own buckets count, which surprises an administrator who looks for lost space.
+fn describe_empty(paths: &[RemotePath]) -> String {
+    let advice = "`dbfs trash list / --by user` covers all that you may list";
+    match paths {
+        [path] if path.is_root() => "the trash has no files".to_owned(),
+        [path] => format!("the trash of {path} has no files; {advice}"),
+        _ => format!("the trash of your own buckets has no files; {advice}"),
+    }
 }
 
 #[cfg(test)]
@@ -68,6 +81,13 @@ mod tests {
     fn item(kind: EntryKind, owner: &str, size: u64) -> TrashItem {
         let item = Item { path: "/a/b".into(), kind: kind.into(), owner: owner.into(), ..Item::default() };
         Item { size: Some(size), ..item }.try_into().unwrap()
+    }
+
+    #[test]
+    fn empty_result_names_the_searched_path() {
+        let own = describe_empty(&["/admin".parse().unwrap()]);
+        assert!(own.starts_with("the trash of /admin has no files; `dbfs trash list / --by user`"), "{own}");
+        assert_eq!(describe_empty(&[RemotePath::root()]), "the trash has no files");
     }
 
     #[test]
