@@ -7,7 +7,7 @@ use proto::mounts::LINKS_MAX;
 use super::lookup::check_name;
 use super::name_change::{ChangedNodes, NameChange, Route};
 use crate::attributes::Kind;
-use crate::context::quotas::Reservation;
+use crate::context::reservation::Reservation;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::links::link_action;

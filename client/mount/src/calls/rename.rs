@@ -10,7 +10,7 @@ use super::lookup::check_name;
 use super::name_change::{ChangedNodes, NameChange, Route};
 use super::remove::{is_version_unknown, queued_condition};
 use crate::attributes::Kind;
-use crate::context::quotas::Reservation;
+use crate::context::reservation::Reservation;
 use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::save::Occasion;

@@ -5,8 +5,9 @@
 
 pub(crate) mod changes;
 mod policy;
-pub(crate) mod quotas;
+mod quota_refusal;
 mod removals;
+pub(crate) mod reservation;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -40,7 +41,7 @@ pub(crate) struct Context {
     pub(crate) tasks: Tasks,
     pub(crate) counts: Mutex<Statistics>,
     pub(crate) closed_removals: removals::ClosedRemovals,
-    pub(crate) quota_refusal: quotas::LastRefusal,
+    pub(crate) quota_refusal: quota_refusal::LastRefusal,
     state: Mutex<State>,
     /// The changes that calls are about to make.
     announced: Mutex<Vec<Subject>>,
@@ -65,7 +66,7 @@ impl Context {
         Self {
             options,
             closed_removals: removals::ClosedRemovals::new(clock.clone()),
-            quota_refusal: quotas::LastRefusal::new(clock.clone()),
+            quota_refusal: quota_refusal::LastRefusal::new(clock.clone()),
             clock,
             random,
             staging,

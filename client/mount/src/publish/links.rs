@@ -8,7 +8,7 @@ use proto::mounts::v1::change::Action;
 
 use super::Publisher;
 use crate::context::changes::ChangeInFlight;
-use crate::context::quotas::Reservation;
+use crate::context::reservation::Reservation;
 use crate::error::{Errno, Result};
 use crate::state::State;
 use crate::state::budgets::Amount;

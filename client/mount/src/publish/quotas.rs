@@ -5,10 +5,11 @@
 
 use std::time::Duration;
 
+use proto::error::ErrorCode;
 use proto::mounts::v1 as wire;
 
 use super::Publisher;
-use crate::context::quotas::Reservation;
+use crate::context::reservation::Reservation;
 use crate::error::{Errno, Error, Result};
 use crate::state::budgets::ANSWER_LIFETIME;
 use crate::state::claims::{Claim, Obstacle};
@@ -116,7 +117,7 @@ impl Publisher {
     /// `message` is that of `E_QUOTA`.
     pub(crate) fn refuse_for_quota(&self, message: String) -> Error {
         if self.context.quota_refusal.record(&message) {
-            tracing::warn!(error = message.as_str(), code = "E_QUOTA", "a call was refused");
+            tracing::warn!(error = message.as_str(), code = ErrorCode::Quota.as_str(), "a call was refused");
         }
         Error::formatted(Errno::DQUOT, message)
     }

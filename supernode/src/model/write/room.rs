@@ -55,6 +55,12 @@ impl Authorized<'_> {
         Ok(if self.permit.delegated && !is_member { quota.hide_usage() } else { quota })
     }
 
+    /// The size limit that `quota` puts into the ticket of an upload.
+    pub(crate) fn ticket_size_max(&self, quota: Quota) -> rusqlite::Result<Option<u64>> {
+        let is_coarse = level_of_tables(self.at.tables)? >= levels::DIRECTORY_QUOTAS;
+        Ok(if is_coarse { quota.size_max() } else { quota.room_or_limit() })
+    }
+
     /// Checks that `quota` has room for `charged_bytes`, and `charges` for a file of `size_bytes`. If neither has, the
     /// refusal is about the limit that is exceeded more.
     pub(crate) fn check_room(

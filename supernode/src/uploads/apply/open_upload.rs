@@ -8,7 +8,7 @@ use common::error::Kind;
 use common::ids::{ClusterGeneration, IdempotencyKey, UploadId, UserId, VersionId};
 use common::lifecycle::Session as State;
 use common::time::ClusterTime;
-use consensus::{SpaceUse, level_of_tables};
+use consensus::SpaceUse;
 use proto::error::ErrorCode;
 use proto::mounts::v1::MountWrite;
 use proto::names_log::v1 as log;
@@ -38,7 +38,7 @@ use crate::model::write::author::{Address, Author, Authorized};
 use crate::model::write::edits::Basis;
 use crate::model::write::new_version::{Credit, NewVersion};
 use crate::model::write::writer::Timing;
-use crate::model::{counter, levels, requests};
+use crate::model::{counter, requests};
 use crate::uploads::apply::mount_target;
 use crate::uploads::apply::mount_upload::{self, UploadRoom};
 use crate::uploads::apply::requirements::{largest_in_upload, level_of_upload};
@@ -137,10 +137,9 @@ pub(super) fn new_session(
 
 fn terms(target: &Authorized<'_>, room: &UploadRoom) -> rusqlite::Result<UploadTerms> {
     let permit = &target.permit;
-    let is_coarse = level_of_tables(target.at.tables)? >= levels::DIRECTORY_QUOTAS;
     Ok(UploadTerms {
         policy: policy::of(target.at.tables, permit.bucket.id)?,
-        size_max: if is_coarse { room.quota.size_max() } else { room.quota.room_or_limit() },
+        size_max: target.ticket_size_max(room.quota)?,
         directory_size_max: target.directory_size_max(&room.charges)?,
         copies: permit.bucket.copies,
         charged_to: Some(permit.bucket.owner),
