@@ -10,6 +10,7 @@
 //! Invariant: a request that a program would see fail is never declined. Through the cache, such a request covers one
 //! folio, and a folio is aligned to its size. The caller keeps out the reads that bypass the cache.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 const BLOCK: u64 = common::units::BLOCK_BYTES as u64;
@@ -18,6 +19,8 @@ pub(crate) const ALLOWANCE_BYTES_MIN: u64 = 2 << 20;
 const ALLOWANCE_BYTES_MAX: u64 = 256 << 20;
 /// A program that reads this much of a declined range needed the kernel to read ahead.
 const NEEDED_BYTES_MIN: u64 = 128 << 10;
+/// A thread that has read this much of a declined range probably needs the rest too.
+const WAITING_BYTES_MIN: u64 = 16 << 10;
 /// A fault is retried at once. A thread that has more declined requests than this is prefetching on purpose.
 const UNRETRIED_MAX: u32 = 16;
 /// A run may skip this much, because the kernel leaves out the pages that it has.
@@ -51,6 +54,7 @@ pub(crate) struct Verdict {
 
 struct DeclinedRange {
     range: Range<u64>,
+    thread: u32,
     /// The latest adjacent reads. Their pages are in use, and are not dropped.
     last_read: Range<u64>,
     read_bytes: u64,
@@ -111,7 +115,12 @@ impl ReadAround {
 
     fn decline(&mut self, read: Range<u64>) -> Verdict {
         let oldest = (self.declined.len() >= DECLINED_RANGES_MAX).then(|| self.declined.remove(0));
-        self.declined.push(DeclinedRange { last_read: read.start..read.start, range: read, read_bytes: 0 });
+        self.declined.push(DeclinedRange {
+            last_read: read.start..read.start,
+            range: read,
+            thread: self.thread,
+            read_bytes: 0,
+        });
         self.unretried += 1;
         Verdict { is_declined: true, dropped: oldest.into_iter().flat_map(DeclinedRange::empty_pages).collect() }
     }
@@ -149,9 +158,12 @@ impl ReadAround {
         Vec::new()
     }
 
+    /// Each thread that is reading a declined range page by page gets an allowance, so that all can start a run.
     fn back_off(&mut self) -> Vec<Range<u64>> {
+        let in_use = self.declined.iter().filter(|declined| declined.read_bytes >= WAITING_BYTES_MIN);
+        let threads: BTreeSet<u32> = in_use.map(|declined| declined.thread).collect();
         self.penalty_bytes = (2 * self.penalty_bytes).min(ALLOWANCE_BYTES_MAX);
-        self.allowance_bytes = self.penalty_bytes;
+        self.allowance_bytes = (self.penalty_bytes * threads.len().max(1) as u64).min(ALLOWANCE_BYTES_MAX);
         self.take_empty_pages()
     }
 
@@ -280,6 +292,25 @@ mod tests {
         assert!(next <= place(1) + NEEDED_BYTES_MIN);
         assert_eq!(verdict.unwrap().dropped, [next..place(1) + MIB, after, before]);
         assert!(!read(&mut state, next, MIB).is_declined);
+    }
+
+    #[test]
+    fn wrong_guess_gives_an_allowance_to_each_thread_that_reads_page_by_page() {
+        let allowance_mib = |threads: u32, bytes: u64| {
+            let mut state = declining();
+            for number in 1..=32 {
+                let start = place(number.into());
+                let middle = start + MIB / 2;
+                assert!(state.judge(start..start + MIB, number % threads, FILE_BYTES).is_declined);
+                state.judge(middle..middle + bytes, number % threads, FILE_BYTES);
+            }
+            assert!(read(&mut state, place(0), MIB).is_declined);
+            read(&mut state, place(0), PAGE);
+            state.allowance_bytes / MIB
+        };
+        assert_eq!(allowance_mib(32, WAITING_BYTES_MIN), 128);
+        assert_eq!(allowance_mib(1, WAITING_BYTES_MIN), 4);
+        assert_eq!(allowance_mib(32, PAGE), 4);
     }
 
     #[test]
