@@ -25,6 +25,8 @@ const WAITING_BYTES_MIN: u64 = 16 << 10;
 const UNRETRIED_MAX: u32 = 16;
 /// A run may skip this much, because the kernel leaves out the pages that it has.
 const SKIPPED_BYTES_MAX: u64 = 256 << 10;
+/// A file is served once its single pages have cost this part of its size.
+const DENSE_FILE_DIVISOR: u64 = 4;
 const RUNS_MAX: usize = 128;
 const DECLINED_RANGES_MAX: usize = 256;
 
@@ -36,6 +38,8 @@ pub(crate) struct ReadAround {
     penalty_bytes: u64,
     /// The cost of the reads in declined ranges, in bytes fetched.
     retried_bytes: u64,
+    /// Doubles whenever the whole file is served. If the faults continue, the file does not fit in the cache.
+    dense_factor: u64,
     /// Where the runs of large reads have ended, the least recently used first.
     run_ends: Vec<u64>,
     /// The least recently used first.
@@ -66,6 +70,7 @@ impl Default for ReadAround {
             allowance_bytes: ALLOWANCE_BYTES_MIN,
             penalty_bytes: ALLOWANCE_BYTES_MIN,
             retried_bytes: 0,
+            dense_factor: 1,
             run_ends: Vec::new(),
             declined: Vec::new(),
             thread: 0,
@@ -146,8 +151,9 @@ impl ReadAround {
         if is_read_call || is_needed {
             return self.back_off();
         }
-        // Single pages have cost as much as the whole file, so the program probably uses all of it.
-        if self.retried_bytes >= file_bytes {
+        // Single pages have cost a large part of the file, so the program probably uses all of it.
+        if self.retried_bytes / self.dense_factor >= file_bytes / DENSE_FILE_DIVISOR {
+            self.dense_factor = self.dense_factor.saturating_mul(2);
             self.retried_bytes = 0;
             self.allowance_bytes = file_bytes;
             return self.take_empty_pages();
@@ -328,11 +334,27 @@ mod tests {
     }
 
     #[test]
-    fn file_is_served_once_its_faults_have_cost_its_size() {
-        let mut state = ReadAround { retried_bytes: FILE_BYTES - BLOCK, ..declining() };
+    fn file_is_served_once_its_faults_have_cost_a_quarter_of_its_size() {
+        let mut state = ReadAround { retried_bytes: FILE_BYTES / 4 - BLOCK, ..declining() };
         assert!(read(&mut state, place(0), MIB).is_declined);
         assert_eq!(read(&mut state, place(0) + MIB / 2, PAGE).dropped, around(0));
         assert!((1..1000).all(|number| !fault(&mut state, number).is_declined));
+    }
+
+    #[test]
+    fn file_that_exceeds_the_cache_is_served_ever_more_rarely() {
+        let mut state = declining();
+        let serves_file = |&number: &u64| {
+            let start = place(0);
+            let middle = start + MIB / 2;
+            // The earlier allowance is used up, and the kernel has evicted the pages.
+            state.allowance_bytes = 0;
+            state.close();
+            assert!(state.judge(start..start + MIB, 1, 4 * MIB).is_declined, "fault {number}");
+            state.judge(middle..middle + PAGE, 1, 4 * MIB);
+            state.allowance_bytes > 0
+        };
+        assert_eq!((1..=250).filter(serves_file).collect::<Vec<u64>>(), [16, 48, 112, 240]);
     }
 
     #[test]
