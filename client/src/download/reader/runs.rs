@@ -4,8 +4,9 @@
 //! a scan. A run therefore *earns* its window with the bytes that it has read without gaps, forward or backward. Runs
 //! are measured in whole blocks, because nodes send nothing smaller.
 //!
-//! Invariant: a run's window is at most half of what it has read. The exception is a *scan*: a reader's first run, or
-//! one from the start of the file. Those usually continue, and a slow ramp would cost a round trip at each step.
+//! Invariant: a run's window is at most half of what it has read. The exception is a *scan*: a run from the start of
+//! the file, or of a reader that has no short runs. Those usually continue, and a slow ramp would cost a round trip at
+//! each step.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +36,8 @@ const WINDOW_BYTES_MIN: u64 = 256 << 10;
 const WINDOW_FACTOR: u64 = 4;
 /// Any run is a scan if it begins below this offset. The kernel may have cached the bytes before.
 const SCAN_ORIGIN_MAX: u64 = 1 << 20;
+/// A run that has a window and has read less than this is short: most of a scan's window would be wasted on it.
+const LONG_RUN_BYTES_MIN: u64 = 32 << 20;
 /// The window holds at most what the run reads in about this time. On a slow link, a larger one would commit to its
 /// nodes long before their load is known.
 const WINDOW_TIME: Duration = Duration::from_secs(5);
@@ -75,8 +78,8 @@ pub(super) struct Supply<F> {
 /// Reads that follow each other.
 struct Run<F> {
     track: Track,
-    /// Whether the reader had no other run when this one began.
-    is_first: bool,
+    /// Whether the reader had no short run when this one began.
+    is_trusted: bool,
     rate: Rate,
     /// In ascending order.
     pieces: Vec<Piece<F>>,
@@ -121,8 +124,9 @@ impl<F: Clone> Runs<F> {
         let size = bounds.file_bytes;
         let start = |extent: Extent| Some(Piece { extent, fetch: start(extent)?, unread_bytes: extent.length() });
         let blocks = Extent { start: read.start / BLOCK * BLOCK, end: read.end.next_multiple_of(BLOCK).min(size) };
-        let mut run =
-            self.take_run(read, blocks, size).unwrap_or_else(|| Run::at(blocks.start, self.0.is_empty(), now));
+        let mut run = self
+            .take_run(read, blocks, size)
+            .unwrap_or_else(|| Run::at(blocks.start, !self.0.iter().any(Run::is_short), now));
         run.rate.record(read.length(), now.since(run.used));
         run.used = now;
         if read.start == 0 && read.end < size && size <= WHOLE_FILE_BYTES_MAX && run.pieces.is_empty() {
@@ -181,15 +185,19 @@ impl<F: Clone> Runs<F> {
 }
 
 impl<F: Clone> Run<F> {
-    fn at(origin: u64, is_first: bool, now: Instant) -> Self {
+    fn at(origin: u64, is_trusted: bool, now: Instant) -> Self {
         Self {
             track: Track::at(origin),
-            is_first,
+            is_trusted,
             rate: Rate::default(),
             pieces: Vec::new(),
             used: now,
             in_use: Arc::default(),
         }
+    }
+
+    fn is_short(&self) -> bool {
+        self.window() > 0 && self.track.dense_bytes() < LONG_RUN_BYTES_MIN
     }
 
     /// The window doubles whenever the bytes read have doubled, as far as the rate requires.
@@ -199,7 +207,7 @@ impl<F: Clone> Run<F> {
         if self.track.reads < SEQUENTIAL_READS_MIN || may_be_one_record {
             return 0;
         }
-        let is_scan = self.is_first || self.track.origin < SCAN_ORIGIN_MAX;
+        let is_scan = self.is_trusted || self.track.origin < SCAN_ORIGIN_MAX;
         let earned = if is_scan { dense_bytes * WINDOW_FACTOR } else { dense_bytes / WINDOW_FACTOR };
         let window = earned.min(self.rate.bytes_in(WINDOW_TIME).max(SLOW_WINDOW_BYTES)).next_power_of_two();
         if window < WINDOW_BYTES_MIN { 0 } else { window }
@@ -383,16 +391,18 @@ mod tests {
         let footer = strided(256 * MIB - BLOCK, 1, BLOCK, 0);
         let after_footer = [footer.as_slice(), &mapped(0, 64 * MIB)].concat();
         let second_run = [footer.as_slice(), &shifted].concat();
+        let after_long_run = [mapped(0, 64 * MIB), mapped(128 * MIB, 64 * MIB)].concat();
         let small = strided(0, 4096, 16 * KIB, 16 * KIB);
         [
             Row { name: "forward", reads: forward, fetched_mib_max: 256, misses_max: 4 },
             Row { name: "reordered", reads: swapped, fetched_mib_max: 256, misses_max: 4 },
             Row { name: "from the middle", reads: shifted, fetched_mib_max: 97, misses_max: 4 },
             Row { name: "after a footer", reads: after_footer, fetched_mib_max: 97, misses_max: 4 },
-            Row { name: "second run", reads: second_run, fetched_mib_max: 97, misses_max: 10 },
+            Row { name: "second run", reads: second_run, fetched_mib_max: 97, misses_max: 5 },
+            Row { name: "after a long run", reads: after_long_run, fetched_mib_max: 193, misses_max: 8 },
             Row { name: "small reads", reads: small, fetched_mib_max: 97, misses_max: 2 },
             Row { name: "backward", reads: reversed, fetched_mib_max: 98, misses_max: 4 },
-            Row { name: "16 threads", reads: threads, fetched_mib_max: 256, misses_max: 160 },
+            Row { name: "16 threads", reads: threads, fetched_mib_max: 256, misses_max: 80 },
             Row { name: "overlapping neighbors", reads: neighbors, fetched_mib_max: 257, misses_max: 16 },
             Row { name: "after a stride", reads: after_stride, fetched_mib_max: 244, misses_max: 96 },
             Row { name: "twice", reads: twice, fetched_mib_max: 512, misses_max: 8 },
@@ -410,7 +420,7 @@ mod tests {
         let falling = strided(0, 256, 128 * KIB, 512 * KIB).into_iter().rev().collect();
         [
             Row { name: "page faults", reads: records(200, BLOCK), fetched_mib_max: 25, misses_max: 200 },
-            Row { name: "split records", reads: records(100, 256 * KIB), fetched_mib_max: 40, misses_max: 400 },
+            Row { name: "split records", reads: records(100, 256 * KIB), fetched_mib_max: 44, misses_max: 400 },
             Row { name: "large reads", reads: strided(0, 32, 2 * MIB, 8 * MIB), fetched_mib_max: 64, misses_max: 32 },
             Row { name: "columns after a footer", reads: columns, fetched_mib_max: 24, misses_max: 145 },
             Row { name: "strided", reads: strided(0, 1024, KIB, 2 * BLOCK), fetched_mib_max: 64, misses_max: 1024 },
