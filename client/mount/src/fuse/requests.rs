@@ -113,6 +113,7 @@ impl fuser::Filesystem for Dispatcher {
         if !self.kernel_handles_locks() {
             required |= InitFlags::FUSE_POSIX_LOCKS | InitFlags::FUSE_FLOCK_LOCKS;
         }
+        // `ReadAround` relies on the absence of `WRITEBACK_CACHE`, with which the kernel may read part of a folio.
         // Without `KILLPRIV_V2`, the kernel asks for `security.capability` before every write.
         let optional = InitFlags::FUSE_PARALLEL_DIROPS
             | InitFlags::FUSE_CACHE_SYMLINKS
