@@ -110,6 +110,7 @@ export interface components {
             place: string[] | null;
             public: boolean | null;
             quota_bytes: number | null;
+            room_bytes: number | null;
             snapshot_count: number;
             snapshots: string | null;
             tier: components["schemas"]["BucketTier"] | null;
@@ -643,6 +644,7 @@ export interface components {
                 place: string[] | null;
                 public: boolean | null;
                 quota_bytes: number | null;
+                room_bytes: number | null;
                 snapshot_count: number;
                 snapshots: string | null;
                 tier: components["schemas"]["BucketTier"] | null;
@@ -1105,6 +1107,7 @@ export interface components {
             history_bytes: number;
             largest_trash: components["schemas"]["BucketTrash"][];
             limit?: components["schemas"]["LimitingDisk"] | null;
+            limited_by_quota: boolean;
             metadata_bytes: number;
             part_bytes: number;
             reclaiming_bytes: number;
