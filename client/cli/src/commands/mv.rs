@@ -6,6 +6,7 @@
 use std::iter::Peekable;
 use std::pin::pin;
 
+use client::quotas::Amount;
 use common::path::RemotePath;
 use futures::{StreamExt, TryStreamExt};
 use proto::error::ErrorCode;
@@ -20,7 +21,7 @@ use crate::output::json::WithExtra;
 use crate::transfer::batch::{BatchResult, RetryCommand, changes_at_once};
 use crate::transfer::destination::{self, DestinationKind, Pair, Targets};
 use crate::transfer::forecast::Forecast;
-use crate::transfer::growth::{Amount, Growth};
+use crate::transfer::growth::Growth;
 use crate::transfer::remote::{Remote, hint_at_local_paths, parse_writables, profile_of, sources_and_destination};
 use crate::transfer::resolve::{self, NestedSources, ResolvedSources};
 use crate::transfer::rights;

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::pin::pin;
 
+use client::quotas::Amount;
 use common::ids::VersionId;
 use common::path::RemotePath;
 use common::time::Clock;
@@ -28,7 +29,7 @@ use crate::transfer::destination;
 use crate::transfer::directory_order::{DirectoryOrder, Turn};
 use crate::transfer::directory_times::DirectoryTimes;
 use crate::transfer::forecast::Replaced;
-use crate::transfer::growth::{Amount, Growth};
+use crate::transfer::growth::Growth;
 use crate::transfer::parallel::{self, Job, TransferOptions};
 use crate::transfer::remote::{Remote, sources_and_destination};
 use crate::transfer::resume::ResumeStates;

@@ -7,6 +7,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 
+use client::quotas::Amount;
 use common::ids::VersionId;
 use common::path::RemotePath;
 use futures::{StreamExt, TryStreamExt};
@@ -22,7 +23,7 @@ use crate::transfer::batch::BatchResult;
 use crate::transfer::directory_order::{DirectoryOrder, Turn};
 use crate::transfer::directory_times::DirectoryTimes;
 use crate::transfer::forecast::Forecast;
-use crate::transfer::growth::{Amount, Growth};
+use crate::transfer::growth::Growth;
 use crate::transfer::parallel::{self, Job, TransferTotals};
 use crate::transfer::spool::{Spool, SpoolStorage};
 use crate::transfer::{destination, rights};

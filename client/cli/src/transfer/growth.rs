@@ -6,30 +6,12 @@
 use std::collections::BTreeMap;
 
 use client::Client;
-use client::quotas::PathQuota;
+use client::quotas::{Amount, PathQuota};
 use common::path::RemotePath;
 use proto::error::ErrorCode;
 use proto::mounts::v1::QuotaRoom;
 
 use crate::output::failure::Failure;
-
-/// Files and their total size.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Amount {
-    pub(crate) bytes: u64,
-    pub(crate) files: u64,
-}
-
-impl Amount {
-    pub(crate) const fn file(bytes: u64) -> Self {
-        Self { bytes, files: 1 }
-    }
-
-    const fn add(&mut self, other: Self) {
-        self.bytes = self.bytes.saturating_add(other.bytes);
-        self.files = self.files.saturating_add(other.files);
-    }
-}
 
 /// The files that a command brings into one tree, and those that it replaces, moves out or first deletes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -40,8 +22,7 @@ struct Balance {
 
 impl Balance {
     const fn net(self) -> Amount {
-        let Self { added, freed } = self;
-        Amount { bytes: added.bytes.saturating_sub(freed.bytes), files: added.files.saturating_sub(freed.files) }
+        self.added.minus(self.freed)
     }
 }
 
@@ -111,11 +92,11 @@ impl Growth {
     }
 
     pub(crate) fn add(&mut self, path: &RemotePath, amount: Amount) {
-        self.update(path, |balance| balance.added.add(amount));
+        self.update(path, |balance| balance.added = balance.added.plus(amount));
     }
 
     pub(crate) fn free(&mut self, path: &RemotePath, amount: Amount) {
-        self.update(path, |balance| balance.freed.add(amount));
+        self.update(path, |balance| balance.freed = balance.freed.plus(amount));
     }
 
     fn update(&mut self, path: &RemotePath, change: impl Fn(&mut Balance)) {

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use client::quotas::Amount;
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 
@@ -16,7 +17,6 @@ use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::save::Occasion;
 use crate::state::State;
-use crate::state::budgets::Amount;
 use crate::state::claims::Claim;
 use crate::state::handles::{CreatedFile, OpenFile, OpenMode};
 use crate::state::node::{Entry, EntryName, Link, Location, Node, NodeId};

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a new name appears with the content that was written before. Programs publish a file by linking it.
 
+use client::quotas::Amount;
 use proto::mounts::LINKS_MAX;
 
 use super::lookup::check_name;
@@ -13,7 +14,6 @@ use crate::filesystem::Filesystem;
 use crate::publish::links::link_action;
 use crate::publish::save::Occasion;
 use crate::state::State;
-use crate::state::budgets::Amount;
 use crate::state::claims::Claim;
 use crate::state::node::{Entry, EntryName, Link, NodeId};
 use crate::state::queue::ENTRIES_PER_CHANGE;

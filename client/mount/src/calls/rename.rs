@@ -3,6 +3,7 @@
 //! Invariant: a file that replaces another does so with its content. Programs save by writing a new file and renaming
 //! it, and must not be left with an empty one. See also `publish/incomplete.rs`.
 
+use client::quotas::Amount;
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 
@@ -15,7 +16,6 @@ use crate::error::{Errno, Error, Result};
 use crate::filesystem::Filesystem;
 use crate::publish::save::Occasion;
 use crate::state::State;
-use crate::state::budgets::Amount;
 use crate::state::claims::Claim;
 use crate::state::file::{File, StoredVersion};
 use crate::state::node::{EntryName, NodeId};

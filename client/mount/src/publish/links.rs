@@ -3,6 +3,7 @@
 //! Invariant (P15): a refused link goes to the recovery directory as a copy. Its program believes that the link exists,
 //! and may remove the file's other name next.
 
+use client::quotas::Amount;
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
 
@@ -11,7 +12,6 @@ use crate::context::changes::ChangeInFlight;
 use crate::context::reservation::Reservation;
 use crate::error::{Errno, Result};
 use crate::state::State;
-use crate::state::budgets::Amount;
 use crate::state::node::{EntryName, Location, NodeId};
 
 pub(super) struct QueuedLink {

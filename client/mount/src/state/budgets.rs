@@ -8,40 +8,12 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use client::quotas::Amount;
 use common::time::Instant;
 use proto::mounts::v1::QuotaRoom;
 
 /// How long an answer admits further changes. Other clients may be filling the same directory.
 pub(crate) const ANSWER_LIFETIME: Duration = Duration::from_secs(1);
-
-/// Files and their total size.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Amount {
-    pub(crate) bytes: u64,
-    pub(crate) files: u64,
-}
-
-impl Amount {
-    pub(crate) const fn file(bytes: u64) -> Self {
-        Self { bytes, files: 1 }
-    }
-
-    pub(crate) const fn plus(self, other: Self) -> Self {
-        Self { bytes: self.bytes.saturating_add(other.bytes), files: self.files.saturating_add(other.files) }
-    }
-
-    pub(crate) const fn minus(self, other: Self) -> Self {
-        Self { bytes: self.bytes.saturating_sub(other.bytes), files: self.files.saturating_sub(other.files) }
-    }
-
-    pub(crate) fn is_zero(self) -> bool {
-        self == Self::default()
-    }
-
-    const fn counted_by(self, room: &QuotaRoom) -> u64 {
-        if room.counts_files { self.files } else { self.bytes }
-    }
-}
 
 /// The share of one budget in a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

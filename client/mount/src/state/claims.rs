@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use client::quotas::Amount;
 use common::time::Instant;
 use proto::mounts::v1 as wire;
 
 use super::State;
-use super::budgets::{Amount, Charge, Verdict};
+use super::budgets::{Charge, Verdict};
 use super::node::{Body, Link, Node, NodeId};
 use super::tree::{DEPTH_MAX, Tree};
 use super::write_state::WriteState;

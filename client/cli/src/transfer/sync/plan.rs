@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use client::Client;
 use client::names::Removal;
+use client::quotas::Amount;
 use proto::error::ErrorCode;
 
 use super::compare::Comparison;
@@ -18,7 +19,7 @@ use crate::output::failure::Failure;
 use crate::transfer::enclosing::is_below;
 use crate::transfer::forecast;
 use crate::transfer::glob::Selection;
-use crate::transfer::growth::{Amount, Growth};
+use crate::transfer::growth::Growth;
 use crate::transfer::local_target::RENAMING_PREFIX;
 use crate::transfer::name_collisions;
 use crate::transfer::parallel::{Job, TransferTotals};
