@@ -93,19 +93,21 @@ fn describe(
         let quota = room::quotas_at(tables, bucket, path)?.into_iter().find(|it| it.path == directory);
         Ok::<_, rusqlite::Error>(quota.map(|it| it.used.of(headroom.unit)))
     };
-    let (holder, name, used) = match &headroom.holder {
-        Holder::Directory(directory) => (WireHolder::Directory, directory.clone(), used_below(directory)?),
-        Holder::OtherLink => (WireHolder::Directory, String::new(), None),
+    let described = match &headroom.holder {
+        Holder::Directory(directory) => {
+            to_wire(WireHolder::Directory, directory.clone(), headroom, used_below(directory)?)
+        }
+        Holder::OtherLink => to_wire(WireHolder::Directory, String::new(), headroom, None),
         Holder::Bucket(name) => {
             let used = match headroom.unit {
                 Unit::Bytes => bucket::details(tables, bucket.id)?.map(|it| it.used_bytes),
                 Unit::Files => used_below(&format!("/{name}"))?,
             };
-            (WireHolder::Bucket, name.clone(), used)
+            to_wire(WireHolder::Bucket, name.clone(), headroom, used)
         }
-        Holder::Owner | Holder::User(_) => return describe_account(tables, bucket.owner, headroom),
+        Holder::Owner | Holder::User(_) => describe_account(tables, bucket.owner, headroom)?,
     };
-    Ok(to_wire(holder, name, headroom, used))
+    Ok(described)
 }
 
 /// Like [`describe`], for the quota of the user `id`.

@@ -3,7 +3,7 @@
 //! The tree says which budgets apply, so they follow renames. The growth that a budget holds is counted afresh from the
 //! open and the queued files with each renewal, so an error in a charge does not last.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use client::quotas::Amount;
 use common::time::Instant;
@@ -47,27 +47,56 @@ pub(crate) struct Inquiry {
     pub(crate) keeps_fresh_budgets: bool,
     changes: u64,
     /// `Budget::ended`, by inode number.
-    ended: Vec<(u64, Amount)>,
+    ended: BTreeMap<u64, Amount>,
+}
+
+#[derive(Clone, Copy)]
+struct Ancestor {
+    id: NodeId,
+    /// The inode number.
+    number: u64,
+}
+
+/// One name of a file.
+#[derive(Clone, Copy)]
+struct FileName {
+    parent: NodeId,
+    is_queued_link: bool,
+}
+
+/// A charge, and a directory that it applies to.
+#[derive(Clone, Copy)]
+struct PlacedCharge {
+    parent: NodeId,
+    charge: Charge,
+}
+
+/// A file with growth that the supernodes lack.
+struct UnsentFile {
+    id: NodeId,
+    amount: Amount,
+    is_in_flight: bool,
 }
 
 impl Tree {
-    /// The directory and those above it, innermost first, with their inode numbers.
-    fn ancestors(&self, directory: NodeId) -> impl Iterator<Item = (NodeId, u64)> {
+    /// The directory and those above it, innermost first.
+    fn ancestors(&self, directory: NodeId) -> impl Iterator<Item = Ancestor> {
         let parent = |id: &NodeId| self.nodes.get(id).filter(|_| *id != NodeId::ROOT).map(|node| node.parent);
         // The moves of other clients can leave a cycle.
         let ids = std::iter::successors(Some(directory), parent).take(DEPTH_MAX + 1);
-        ids.filter_map(|id| Some((id, self.nodes.get(&id)?.number)))
+        ids.filter_map(|id| Some(Ancestor { id, number: self.nodes.get(&id)?.number }))
     }
 
     fn is_below(&self, directory: NodeId, top: NodeId) -> bool {
-        top == NodeId::ROOT || self.ancestors(directory).any(|(id, _)| id == top)
+        top == NodeId::ROOT || self.ancestors(directory).any(|ancestor| ancestor.id == top)
     }
 }
 
-/// The directory of each name of a file that is in memory, and whether the name is a queued link.
-fn parents(node: &Node) -> impl Iterator<Item = (NodeId, bool)> {
-    let further = node.links.iter().flat_map(|links| &links.further).map(|it| (it.entry.parent, it.is_unsent));
-    (node.link != Link::Removed).then_some((node.parent, false)).into_iter().chain(further)
+/// The names of a file that are in memory.
+fn names_of(node: &Node) -> impl Iterator<Item = FileName> {
+    let first = (node.link != Link::Removed).then_some(FileName { parent: node.parent, is_queued_link: false });
+    let further = node.links.iter().flat_map(|links| &links.further);
+    first.into_iter().chain(further.map(|it| FileName { parent: it.entry.parent, is_queued_link: it.is_unsent }))
 }
 
 /// The growth at one name of a file that the supernodes lack. A file that shrinks frees nothing until it is stored.
@@ -95,7 +124,7 @@ impl State {
             return Err(Obstacle { directory: NodeId::ROOT, shortage: None, is_exact: false, wanted_bytes: 0 });
         }
         let charges = self.charges(claim);
-        for &(parent, charge) in charges.iter().filter(|_| is_checked) {
+        for &PlacedCharge { parent, charge } in charges.iter().filter(|_| is_checked) {
             let Some(budget) = self.budgets.by_directory.get(&charge.directory) else { continue };
             let shortage = match budget.judge(charge, now) {
                 Verdict::Fits => continue,
@@ -106,7 +135,7 @@ impl State {
             let directory = self.stored_directory(parent);
             return Err(Obstacle { directory, shortage, is_exact: budget.is_exact, wanted_bytes });
         }
-        let charges = Vec::from_iter(charges.into_iter().map(|(_, charge)| charge));
+        let charges = Vec::from_iter(charges.into_iter().map(|placed| placed.charge));
         for charge in &charges {
             self.budgets.by_directory.entry(charge.directory).and_modify(|it| it.held = it.held.plus(charge.amount));
         }
@@ -117,16 +146,16 @@ impl State {
 
     /// The charges of a name of `amount` in `directory`.
     pub(crate) fn charges_of_name(&self, directory: NodeId, amount: Amount) -> Vec<Charge> {
-        self.charges(Claim::Name { to: directory, from: None, amount }).into_iter().map(|(_, it)| it).collect()
+        self.charges(Claim::Name { to: directory, from: None, amount }).into_iter().map(|it| it.charge).collect()
     }
 
-    /// Each charge comes with a directory that it applies to.
-    fn charges(&self, claim: Claim) -> Vec<(NodeId, Charge)> {
+    fn charges(&self, claim: Claim) -> Vec<PlacedCharge> {
         match claim {
             _ if self.budgets.by_directory.is_empty() => Vec::new(),
             Claim::Name { amount, .. } if amount.is_zero() => Vec::new(),
             Claim::Name { to, from, amount } => {
-                let charge = |directory| (to, Charge { directory, amount, earlier: Amount::default() });
+                let earlier = Amount::default();
+                let charge = |directory| PlacedCharge { parent: to, charge: Charge { directory, amount, earlier } };
                 self.budgets_entered(from, to).map(charge).collect()
             }
             Claim::Size { id, size } => {
@@ -141,26 +170,31 @@ impl State {
     }
 
     /// Each name of the file counts in full.
-    fn charges_of_file(&self, node: &Node, amount: Amount, earlier: Amount) -> Vec<(NodeId, Charge)> {
-        let mut charges = Vec::<(NodeId, Charge)>::new();
-        for (parent, _) in parents(node).filter(|_| !amount.is_zero()) {
+    fn charges_of_file(&self, node: &Node, amount: Amount, earlier: Amount) -> Vec<PlacedCharge> {
+        let mut charges = Vec::<PlacedCharge>::new();
+        for FileName { parent, .. } in names_of(node).filter(|_| !amount.is_zero()) {
             for directory in self.budgets_entered(None, parent) {
-                match charges.iter_mut().find(|(_, charge)| charge.directory == directory) {
-                    Some((_, charge)) => {
+                match charges.iter_mut().find(|placed| placed.charge.directory == directory) {
+                    Some(PlacedCharge { charge, .. }) => {
                         charge.amount = charge.amount.plus(amount);
                         charge.earlier = charge.earlier.plus(earlier);
                     }
-                    None => charges.push((parent, Charge { directory, amount, earlier })),
+                    None => charges.push(PlacedCharge { parent, charge: Charge { directory, amount, earlier } }),
                 }
             }
         }
         charges
     }
 
+    /// The directories at and above `directory` that have a budget, innermost first.
+    fn limited_ancestors(&self, directory: NodeId) -> impl Iterator<Item = Ancestor> {
+        self.tree.ancestors(directory).filter(|ancestor| self.budgets.by_directory.contains_key(&ancestor.number))
+    }
+
     /// The budgets that are at or above `to`, but not at or above `from`.
     fn budgets_entered(&self, from: Option<NodeId>, to: NodeId) -> impl Iterator<Item = u64> {
-        let limited = self.tree.ancestors(to).filter(|(_, number)| self.budgets.by_directory.contains_key(number));
-        limited.filter(move |(id, _)| from.is_none_or(|from| !self.tree.is_below(from, *id))).map(|(_, number)| number)
+        let is_entered = move |ancestor: &Ancestor| from.is_none_or(|from| !self.tree.is_below(from, ancestor.id));
+        self.limited_ancestors(to).filter(is_entered).map(|ancestor| ancestor.number)
     }
 
     /// Whether a name in `to` may be under a quota that one in `from` is not under. With `None`, any quota counts.
@@ -180,9 +214,8 @@ impl State {
         let mut stored = directory;
         if self.tree.policy(directory).defers_creation() {
             let delegation = self.tree.delegation_of(directory);
-            let covered =
-                self.tree.ancestors(directory).take_while(|(id, _)| self.tree.delegation_of(*id) == delegation);
-            for (id, number) in covered {
+            let covered = self.tree.ancestors(directory).take_while(|it| self.tree.delegation_of(it.id) == delegation);
+            for Ancestor { id, number } in covered {
                 stored = id;
                 if self.budgets.by_directory.contains_key(&number) {
                     break;
@@ -218,13 +251,13 @@ impl State {
         ids
     }
 
-    /// The growth that the supernodes lack of each file below `top`.
-    fn unsent_files(&self, top: NodeId) -> impl Iterator<Item = (NodeId, &Node, Amount)> {
+    /// The growing files below `top`, each with the growth at its names there.
+    fn unsent_files(&self, top: NodeId) -> impl Iterator<Item = UnsentFile> {
         self.changing_nodes().into_iter().filter_map(move |id| {
             let node = self.tree.nodes.get(&id)?;
-            let names = parents(node).filter(|(parent, _)| self.tree.is_below(*parent, top));
-            let amount = names.map(|(_, is_queued)| unsent(node, is_queued)).fold(Amount::default(), Amount::plus);
-            (!amount.is_zero()).then_some((id, node, amount))
+            let names = names_of(node).filter(|name| self.tree.is_below(name.parent, top));
+            let amount = names.map(|name| unsent(node, name.is_queued_link)).fold(Amount::default(), Amount::plus);
+            (!amount.is_zero()).then_some(UnsentFile { id, amount, is_in_flight: node.changes_in_flight > 0 })
         })
     }
 
@@ -232,22 +265,22 @@ impl State {
     pub(crate) fn unsent_growth(&self, id: NodeId) -> Amount {
         match self.tree.nodes.get(&id) {
             Some(node @ Node { body: Body::File(_), .. }) => unsent(node, false),
-            _ => self.unsent_files(id).map(|(.., amount)| amount).fold(Amount::default(), Amount::plus),
+            _ => self.unsent_files(id).map(|file| file.amount).fold(Amount::default(), Amount::plus),
         }
     }
 
     /// The growing files that are being published under the outermost quota above `directory`.
     pub(crate) fn growth_in_flight(&self, directory: NodeId) -> Vec<NodeId> {
-        let limited = self.tree.ancestors(directory).filter(|(_, it)| self.budgets.by_directory.contains_key(it));
-        let files = limited.last().into_iter().flat_map(|(top, _)| self.unsent_files(top));
-        files.filter(|(_, node, _)| node.changes_in_flight > 0).map(|(id, ..)| id).collect()
+        let outermost = self.limited_ancestors(directory).last();
+        let files = outermost.into_iter().flat_map(|top| self.unsent_files(top.id));
+        files.filter(|file| file.is_in_flight).map(|file| file.id).collect()
     }
 
     /// Call this before the outcome of a publication changes the file.
     pub(crate) fn record_publication(&mut self, id: NodeId) {
         let Some(node) = self.tree.nodes.get(&id).filter(|_| !self.budgets.by_directory.is_empty()) else { return };
         let charges = self.charges_of_file(node, unsent(node, false), Amount::default());
-        self.budgets.record_ended(&Vec::from_iter(charges.into_iter().map(|(_, charge)| charge)));
+        self.budgets.record_ended(&Vec::from_iter(charges.into_iter().map(|placed| placed.charge)));
     }
 
     /// Call this before a request for the quotas of `directory`. `with_tree`: it asks for those further down too.
@@ -268,13 +301,13 @@ impl State {
         self.limit_budgets();
         let ancestors = Vec::from_iter(self.tree.ancestors(inquiry.directory));
         let root_depth = self.tree.root_depth();
-        let holder = |room: &wire::QuotaRoom| match ancestors.iter().find(|(_, number)| *number == room.directory) {
-            Some((id, _)) => *id,
+        let holder = |room: &wire::QuotaRoom| match ancestors.iter().find(|it| it.number == room.directory) {
+            Some(ancestor) => ancestor.id,
             None if room.depth as usize <= root_depth => NodeId::ROOT,
             // Another client has moved the directory.
             None => inquiry.directory,
         };
-        for &(id, number) in &ancestors {
+        for &Ancestor { id, number } in &ancestors {
             let rooms = Vec::from_iter(answer.rooms.iter().filter(|room| holder(room) == id).cloned());
             if rooms.is_empty() {
                 self.budgets.by_directory.remove(&number);
@@ -297,13 +330,12 @@ impl State {
         let reserved = self.budgets.reserved.get(&number).copied().unwrap_or_default();
         let mut unsent = Amount::default();
         let mut is_in_flight = !reserved.is_zero();
-        for (_, node, amount) in self.unsent_files(id) {
-            unsent = unsent.plus(amount);
-            is_in_flight |= node.changes_in_flight > 0;
+        for file in self.unsent_files(id) {
+            unsent = unsent.plus(file.amount);
+            is_in_flight |= file.is_in_flight;
         }
         let budget = self.budgets.by_directory.entry(number).or_default();
-        let before = inquiry.ended.iter().find(|(it, _)| *it == number).map(|(_, ended)| *ended);
-        let ended = budget.ended.minus(before.unwrap_or_default());
+        let ended = budget.ended.minus(inquiry.ended.get(&number).copied().unwrap_or_default());
         budget.is_exact = !is_in_flight && ended.is_zero();
         budget.record_answer(rooms, unsent.plus(reserved).plus(ended), now);
     }

@@ -157,7 +157,7 @@ pub(crate) fn flat(connection: &Connection, caller: Caller, asked: &Listing<'_>)
     let wanted = asked.limit as u64 + 1;
     // An entry's path holds only its name until the entry is added to the page.
     let mut entries = directories(connection, &start, &bound, wanted)?;
-    entries.extend(start.files::<Entry>(connection, (start.directory, ""), &bound, wanted)?);
+    entries.extend(start.files::<Entry>(connection, start.directory, "", &bound, wanted)?);
     entries.retain(|entry| entry.path.starts_with(asked.prefix));
     entries.sort_by(|left, right| left.path.cmp(&right.path));
     let mut page = Page::default();

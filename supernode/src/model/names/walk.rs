@@ -89,7 +89,7 @@ impl WalkedFile for Entry {
         bound: &Bound,
         limit: u64,
     ) -> rusqlite::Result<Vec<Self>> {
-        files(connection, directory, (bound, &start.hidden_name(connection, directory)?), limit)
+        files(connection, directory, bound, &start.hidden_name(connection, directory)?, limit)
     }
 }
 
@@ -98,7 +98,8 @@ impl Start {
     pub(crate) fn files<F: WalkedFile>(
         &self,
         connection: &Connection,
-        (directory, base): (DirectoryId, &str),
+        directory: DirectoryId,
+        base: &str,
         bound: &Bound,
         limit: u64,
     ) -> rusqlite::Result<Vec<F>> {
@@ -389,7 +390,7 @@ impl<'c, F: WalkedFile> Walk<'c, F> {
             && let Some(bound) = frame.files_after.take()
         {
             let rows: Vec<F> =
-                self.start.files(self.connection, (frame.source, &frame.base), &bound, ROWS_PER_FETCH.into())?;
+                self.start.files(self.connection, frame.source, &frame.base, &bound, ROWS_PER_FETCH.into())?;
             frame.files_after = self.charge(&rows, F::name);
             frame.files = rows.into();
         }
@@ -450,7 +451,8 @@ impl<'c, F: WalkedFile> Walk<'c, F> {
 fn files(
     connection: &Connection,
     directory: DirectoryId,
-    (bound, hidden): (&Bound, &str),
+    bound: &Bound,
+    hidden: &str,
     limit: u64,
 ) -> rusqlite::Result<Vec<Entry>> {
     let operator = bound.operator();
