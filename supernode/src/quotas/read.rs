@@ -24,7 +24,6 @@ use crate::model::fields::{parse_path, path_in};
 use crate::model::mounts::registration::is_share_link;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::quotas::{room, table};
-use crate::model::trash::purger::{self, Purger};
 
 /// The most quotas in a page, and the most buckets that it covers.
 const PAGE_MAX: usize = if cfg!(test) { 2 } else { 1000 };
@@ -152,14 +151,13 @@ pub(super) fn describe(
     written: &RemotePath,
     quota: DirectoryQuota,
 ) -> rusqlite::Result<wire::PathQuota> {
-    let ApplyContext { tables, now, .. } = at;
+    let tables = at.tables;
     let mut used_bytes = quota.used.bytes;
     let mut room_bytes = quota.left(Unit::Bytes);
     if quota.directory == bucket.directory {
         used_bytes = bucket::details(tables, bucket.id)?.unwrap_or_default().used_bytes;
-        let scope = &purger::Scope::in_command(tables, || purger::Scope::of_writer(tables, caller, bucket, written))?;
-        let usage =
-            Purger { tables, now, bucket: bucket.id, scope }.narrow(usage::of_bucket(tables, bucket)?, u64::MAX)?;
+        let viewer = room::Viewer { tables, caller, bucket, path: written };
+        let usage = viewer.narrow(at, usage::of_bucket(tables, bucket)?)?;
         room_bytes = Quota::new(quota.limits.bytes, used_bytes, 0).with_usage(Scope::Bucket, usage).room();
     }
     Ok(wire::PathQuota {

@@ -77,7 +77,7 @@ pub(super) fn inquire(
     Ok(Some(Inquiry {
         quotas: wire::Room { writable: true, bytes: describe(room.bytes)?, files: describe(room.files)?, disks: None },
         clusters: AllowedClusters::of(tables, bucket.id)?,
-        redundancy: Redundancy { copies: bucket.copies, clusters: policy::of(tables, bucket.id)?.clusters },
+        redundancy: policy::redundancy(tables, &bucket)?,
         is_exact,
     }))
 }

@@ -65,7 +65,7 @@ pub(crate) fn find(tables: &Connection, uploads: Vec<Reported>) -> rusqlite::Res
             claim.report.is_refused |= report.is_refused;
             claim.ended = claim.ended.zip(ended).map(|(one, other)| one.max(other));
         } else {
-            let redundancy = Redundancy { copies: bucket.copies, clusters: policy::of(tables, bucket.id)?.clusters };
+            let redundancy = policy::redundancy(tables, &bucket)?;
             claims.insert(writers(&bucket, &scope), Claim { bucket, scope, redundancy, report, ended });
         }
     }

@@ -7,6 +7,8 @@ use raft_server::row::{self, sql};
 use rusqlite::Connection;
 
 use crate::core::next_step::ClusterPolicy;
+use crate::core::room::Redundancy;
+use crate::model::buckets::bucket::Bucket;
 use crate::model::clusters::{condition, place, spread};
 use crate::model::command_cache;
 use crate::model::upgrade::added::AddedAt;
@@ -24,6 +26,11 @@ pub(crate) fn of(tables: &Connection, bucket: BucketId) -> rusqlite::Result<Clus
         Ok(found.map(|(clusters, sync)| ClusterPolicy { clusters, sync }).unwrap_or_default())
     };
     command_cache::get_or_read(tables, |cache| &mut cache.buckets.policies, &bucket, read)
+}
+
+/// The copies that a new file in `bucket` gets.
+pub(crate) fn redundancy(tables: &Connection, bucket: &Bucket) -> rusqlite::Result<Redundancy> {
+    Ok(Redundancy { copies: bucket.copies, clusters: of(tables, bucket.id)?.clusters })
 }
 
 /// Why an upload to `bucket` cannot be published under `policy` now, if it cannot.

@@ -12,7 +12,7 @@ use rusqlite::Connection;
 use crate::core::directory_quota::{self, DirectoryQuota};
 use crate::core::headroom::{Headroom, Holder, Unit};
 use crate::core::permission::Caller;
-use crate::core::quota::{Quota, Scope};
+use crate::core::quota::{Quota, Scope, Usage};
 use crate::model::access::{rules, user};
 use crate::model::apply_context::ApplyContext;
 use crate::model::buckets::bucket::{self, Bucket};
@@ -61,9 +61,10 @@ pub(crate) fn at_path(
     let Some(bucket) = bucket::resolve(tables, path)? else { return Ok(PathRoom::default()) };
     let may_write = rules::rights(tables, caller, path)?.contains(Rights::WRITE) && !is_share_link(tables, caller)?;
     let Some(owner) = user::by_id(tables, bucket.owner)?.filter(|_| may_write) else { return Ok(PathRoom::default()) };
-    let scope = &purger::Scope::in_command(tables, || purger::Scope::of_writer(tables, caller, &bucket, path))?;
+    let viewer = Viewer { tables, caller, bucket: &bucket, path };
+    let scope = &viewer.purge_scope()?;
     let quota = Purger { tables, now, bucket: bucket.id, scope }.quota(&bucket, &owner, demand)?;
-    let all = Viewer { tables, caller, bucket: &bucket, path }.list_rooms(quota)?;
+    let all = viewer.list_rooms(quota)?;
     let tightest = |unit| all.iter().map(|it| &it.room).filter(|it| it.unit == unit).min_by_key(|it| it.left).cloned();
     Ok(PathRoom { bytes: tightest(Unit::Bytes), files: tightest(Unit::Files), all: Some(all) })
 }
@@ -192,6 +193,17 @@ impl Viewer<'_> {
         let (scope, rights) = rules::key_scope(self.tables, self.caller)?;
         let is_owner = self.caller.admin || self.caller.id == self.bucket.owner;
         Ok(is_owner && scope.is_root() && rights.contains(Rights::LIST))
+    }
+
+    /// Lowers the purgeable bytes of `usage` to those that the caller's writes may purge.
+    pub(crate) fn narrow(self, at: ApplyContext<'_>, usage: Usage) -> rusqlite::Result<Usage> {
+        let scope = &self.purge_scope()?;
+        Purger { tables: self.tables, now: at.now, bucket: self.bucket.id, scope }.narrow(usage, u64::MAX)
+    }
+
+    fn purge_scope(self) -> rusqlite::Result<purger::Scope> {
+        let Self { tables, caller, bucket, path } = self;
+        purger::Scope::in_command(tables, || purger::Scope::of_writer(tables, caller, bucket, path))
     }
 }
 

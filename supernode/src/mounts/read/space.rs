@@ -16,7 +16,7 @@ use rusqlite::Connection;
 use crate::core::directory_quota::Amount;
 use crate::core::headroom::{Headroom, Unit};
 use crate::core::permission::Caller;
-use crate::core::quota::{Quota, Scope, Usage};
+use crate::core::quota::{Quota, Scope};
 use crate::core::room::{Redundancy, Room};
 use crate::model::access::{group, rules, user};
 use crate::model::apply_context::ApplyContext;
@@ -31,7 +31,7 @@ use crate::model::names::inode;
 use crate::model::names::tree::{self, PathLookup};
 use crate::model::quotas::room::{self, PlacedRoom, Viewer};
 use crate::model::quotas::table;
-use crate::model::trash::purger::{self, Demand, Purger};
+use crate::model::trash::purger::Demand;
 
 /// The size that is shown to a caller who sees neither a quota nor the room on the disks.
 const NOMINAL_BYTES: u64 = 1 << 50;
@@ -127,7 +127,7 @@ pub(crate) fn of_directory(
         quotas,
     };
     let redundancy = match &bucket {
-        Some(bucket) => Redundancy { copies: bucket.copies, clusters: policy::of(tables, bucket.id)?.clusters },
+        Some(bucket) => policy::redundancy(tables, bucket)?,
         None => Redundancy::DEFAULT,
     };
     Ok(Allowance {
@@ -194,7 +194,7 @@ fn rooms_of_reader(
 fn quota_of_owner(at: ApplyContext<'_>, viewer: Viewer<'_>, reserved_bytes: u64) -> rusqlite::Result<Quota> {
     match user::by_id(at.tables, viewer.bucket.owner)? {
         Some(owner) if owner.quota_bytes.is_some() && viewer.may_list_all_of_owner()? => {
-            let usage = narrow(at, viewer, usage::of_owner_for(at.tables, viewer.bucket)?)?;
+            let usage = viewer.narrow(at, usage::of_owner_for(at.tables, viewer.bucket)?)?;
             Ok(owner.quota(reserved_bytes).with_usage(Scope::Owner, usage))
         }
         _ => Ok(Quota::new(None, 0, 0)),
@@ -203,15 +203,8 @@ fn quota_of_owner(at: ApplyContext<'_>, viewer: Viewer<'_>, reserved_bytes: u64)
 
 fn quota_of_bucket(at: ApplyContext<'_>, viewer: Viewer<'_>) -> rusqlite::Result<Quota> {
     let details = bucket::details(at.tables, viewer.bucket.id)?.unwrap_or_default();
-    let usage = narrow(at, viewer, usage::of_bucket(at.tables, viewer.bucket)?)?;
+    let usage = viewer.narrow(at, usage::of_bucket(at.tables, viewer.bucket)?)?;
     Ok(Quota::new(details.quota_bytes, details.used_bytes, 0).with_usage(Scope::Bucket, usage))
-}
-
-/// Lowers the purgeable bytes of `usage` to those that the caller's writes may purge.
-fn narrow(at: ApplyContext<'_>, viewer: Viewer<'_>, usage: Usage) -> rusqlite::Result<Usage> {
-    let Viewer { tables, caller, bucket, path } = viewer;
-    let scope = &purger::Scope::in_command(tables, || purger::Scope::of_writer(tables, caller, bucket, path))?;
-    Purger { tables, now: at.now, bucket: bucket.id, scope }.narrow(usage, u64::MAX)
 }
 
 fn show(viewer: Viewer<'_>, room: &Headroom) -> rusqlite::Result<Figures> {
