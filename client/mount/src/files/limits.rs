@@ -14,7 +14,6 @@ use crate::error::{Errno, Error, Result};
 use crate::publish::quotas::WANTED_ROOM_BYTES;
 use crate::publish::save::room_for_file;
 use crate::state::State;
-use crate::state::budgets::ANSWER_LIFETIME;
 use crate::state::claims::Claim;
 use crate::state::file::RefusedWrite;
 use crate::state::growth::Allowance;
@@ -98,7 +97,7 @@ impl OpenFiles {
             Ok::<_, Error>(limits)
         };
         let answer = self.context.clock.timeout(self.publisher.answer_wait(), Box::pin(ask)).await;
-        let lifetime = if answer.is_some() { ANSWER_LIFETIME } else { self.context.options.outage_timeout / 2 };
+        let lifetime = self.publisher.answer_lifetime(answer.is_some());
         let limits = match answer {
             Some(Ok(limits)) => self.check_size(size, &limits).map(|()| limits)?,
             Some(Err(error)) if matches!(error.errno, Errno::ACCESS | Errno::PERM | Errno::BUSY) => return Err(error),

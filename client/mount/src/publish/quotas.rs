@@ -86,7 +86,7 @@ impl Publisher {
         let request = request_for_queue(wanted_bytes.saturating_add(WANTED_ROOM_BYTES), with_tree);
         let answer =
             self.context.clock.timeout(self.answer_wait(), Box::pin(self.ask_for_space(directory, request))).await;
-        let waiver = if answer.is_some() { ANSWER_LIFETIME } else { self.context.options.outage_timeout / 2 };
+        let waiver = self.answer_lifetime(answer.is_some());
         let quotas = answer.and_then(Result::ok).and_then(|space| space.quotas);
         if quotas.is_none() {
             self.context.state().budgets.waived_until = self.context.now() + waiver;
@@ -112,6 +112,11 @@ impl Publisher {
     /// How long a call waits for an answer about its limits.
     pub(crate) fn answer_wait(&self) -> Duration {
         self.context.options.outage_timeout / WAITS_PER_OUTAGE
+    }
+
+    /// How long the outcome of such a wait applies. After a timeout it is longer, so that few calls wait in an outage.
+    pub(crate) fn answer_lifetime(&self, is_answered: bool) -> Duration {
+        if is_answered { ANSWER_LIFETIME } else { self.context.options.outage_timeout / 2 }
     }
 
     /// `message` is that of `E_QUOTA`.
