@@ -1,6 +1,6 @@
 //! Charges a call to its user, its client and its buckets.
 //!
-//! The row of an RPC names the field that says what a request is about. Only that text or number is read here, so
+//! The row of an RPC names the field that has the subject of a request. Only that text or number is read here, so
 //! counting needs no query. `load/rows.rs` finds the names.
 
 use std::net::SocketAddr;
@@ -30,7 +30,7 @@ pub(super) fn initial_key(peer: Option<&Peer>, address: Option<SocketAddr>, meta
     LoadKey { mount_id, ..key.with_address(address.map(|address| address.ip())) }
 }
 
-/// What a request or an item is about, as in [`LoadKey`].
+/// The bucket or the directory of a request or an item, as in [`LoadKey`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Subject {
     bucket: u64,

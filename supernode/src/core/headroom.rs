@@ -19,7 +19,7 @@ impl Unit {
     pub(crate) const ALL: [Self; 2] = [Self::Bytes, Self::Files];
 }
 
-/// Whose limit it is.
+/// The holder of a limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Holder {
     /// The directory at this path.
@@ -56,7 +56,7 @@ pub(crate) struct Headroom {
 }
 
 impl Headroom {
-    /// Lacks the place of the limit.
+    /// The result has no `directory`, `depth` or `counts_versions` yet.
     pub(crate) fn to_wire(&self) -> QuotaRoom {
         let Self { holder, unit, left, limit } = self;
         let counts_files = *unit == Unit::Files;
@@ -68,7 +68,7 @@ impl Headroom {
         self.to_wire().describe(needed)
     }
 
-    /// The refusal of `needed` more, which does not say what holds the space.
+    /// The refusal of `needed` more, without a breakdown of the usage.
     pub(crate) fn refuse(&self, needed: u64) -> Refusal {
         let hint = match &self.holder {
             Holder::Directory(path) => {

@@ -232,7 +232,7 @@ impl Quota {
         })
     }
 
-    /// Says what holds the space, unless the usage is hidden. The breakdown is part of the message, because a refused
+    /// Describes the breakdown of the usage, unless that is hidden. It is part of the message, because a refused
     /// publication has no hint.
     fn refuse_with_breakdown(self, shortage: &str) -> Option<Refusal> {
         let (scope, usage) = self.breakdown.filter(|_| !self.concealed)?;

@@ -120,7 +120,7 @@ impl CaFile {
     }
 }
 
-/// Omits what an earlier run has added, so that a replaced CA does not stay trusted.
+/// Omits the certificates that an earlier run has added, so that a replaced CA does not stay trusted.
 fn read_other_cas(file: &Path) -> Option<String> {
     let text = String::from_utf8_lossy(&std::fs::read(file).ok()?).into_owned();
     text.split(MARKER).next().filter(|others| others.contains("CERTIFICATE-----")).map(str::to_owned)

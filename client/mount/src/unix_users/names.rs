@@ -32,7 +32,7 @@ impl NameResolver {
         local.retain(|uid, _| *uid == own_uid || REGULAR_IDS.contains(uid));
         let mut table = NameTable::default();
         for uid in local.keys().take(UNIX_NAMES_MAX) {
-            table.users.insert(*uid, Known { looked_up: Some(clock.now()), ..Known::default() });
+            table.users.insert(*uid, CachedName { looked_up: Some(clock.now()), ..CachedName::default() });
         }
         table.set_names(local);
         table.record_use(own_uid, clock.now());
@@ -56,7 +56,7 @@ impl NameResolver {
     }
 
     pub(super) fn user(&self, uid: u32) -> UnixUser {
-        UnixUser { uid, name: self.table.users.get(&uid).map(|known| known.name.clone()).unwrap_or_default() }
+        UnixUser { uid, name: self.table.users.get(&uid).map(|cached| cached.name.clone()).unwrap_or_default() }
     }
 
     /// Changes with every new name. It is 0 before the first one.
@@ -72,12 +72,12 @@ impl NameResolver {
 
 #[derive(Default)]
 struct NameTable {
-    users: BTreeMap<u32, Known>,
+    users: BTreeMap<u32, CachedName>,
     revision: u64,
 }
 
 #[derive(Default)]
-struct Known {
+struct CachedName {
     /// Empty if it is unknown.
     name: String,
     used: Option<Instant>,
@@ -89,18 +89,18 @@ impl NameTable {
     /// Evicts the least recently used user if the table is full.
     fn record_use(&mut self, uid: u32, now: Instant) {
         if self.users.len() >= UNIX_NAMES_MAX && !self.users.contains_key(&uid) {
-            let oldest = self.users.iter().min_by_key(|(_, known)| known.used).map(|(uid, _)| *uid);
+            let oldest = self.users.iter().min_by_key(|(_, cached)| cached.used).map(|(uid, _)| *uid);
             self.users.retain(|uid, _| Some(*uid) != oldest);
         }
-        let known = self.users.entry(uid).or_default();
-        known.used = Some(now);
-        known.looked_up.take_if(|looked_up| now.since(*looked_up) >= NAME_AGE_MAX);
+        let cached = self.users.entry(uid).or_default();
+        cached.used = Some(now);
+        cached.looked_up.take_if(|looked_up| now.since(*looked_up) >= NAME_AGE_MAX);
     }
 
     fn take_due(&mut self, now: Instant) -> Vec<u32> {
         let mut due = Vec::new();
-        for (uid, known) in self.users.iter_mut().filter(|(_, known)| known.looked_up.is_none()) {
-            known.looked_up = Some(now);
+        for (uid, cached) in self.users.iter_mut().filter(|(_, cached)| cached.looked_up.is_none()) {
+            cached.looked_up = Some(now);
             due.push(*uid);
         }
         due
@@ -109,8 +109,8 @@ impl NameTable {
     /// A user who was not found keeps the earlier name, because the directory server may be down.
     fn set_names(&mut self, found: BTreeMap<u32, String>) {
         for (uid, name) in found.into_iter().filter(|(_, name)| is_unix_name(name)) {
-            if let Some(known) = self.users.get_mut(&uid).filter(|known| known.name != name) {
-                known.name = name;
+            if let Some(cached) = self.users.get_mut(&uid).filter(|cached| cached.name != name) {
+                cached.name = name;
                 self.revision += 1;
             }
         }

@@ -15,7 +15,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::ranges::RangeReader;
-use super::runs::{Bounds, IDLE_PERIOD, Piece, Runs, Supply};
+use super::runs::{Bounds, IDLE_PERIOD, OverlappingPieces, Piece, Runs};
 use crate::buffer::FRAME_BYTES;
 use crate::download::range::Extent;
 use crate::error::Error;
@@ -49,7 +49,7 @@ impl ReadAhead {
         }
         let mut frames = Vec::new();
         let mut left = extent;
-        let Supply { pieces, in_use: _in_use } = self.record_read(ranges, extent);
+        let OverlappingPieces { pieces, in_use: _in_use } = self.record_read(ranges, extent);
         for Piece { extent: held, fetch, .. } in pieces {
             // The piece may have been started just now, so fetch the bytes before it meanwhile.
             if left.start < held.start {
@@ -66,7 +66,7 @@ impl ReadAhead {
         Ok(frames)
     }
 
-    fn record_read(&self, ranges: &Arc<RangeReader>, read: Extent) -> Supply<Fetch> {
+    fn record_read(&self, ranges: &Arc<RangeReader>, read: Extent) -> OverlappingPieces<Fetch> {
         let version = ranges.version();
         let settings = &version.router.settings;
         let clock = &settings.seams.clock;

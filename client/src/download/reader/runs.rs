@@ -1,12 +1,12 @@
 //! Groups the reads of a file into runs, and chooses the pieces to fetch ahead of each. It does no I/O.
 //!
 //! The kernel splits and reorders a program's reads, so three adjacent reads may be one record rather than the start of
-//! a scan. A run therefore *earns* its window with the bytes that it has read without gaps, forward or backward. Runs
+//! a scan. A run's window therefore grows with the bytes that it has read without gaps, forward or backward. Runs
 //! are measured in whole blocks, because nodes send nothing smaller.
 //!
-//! Invariant: a run's window is at most half of what it has read. The exception is a *scan*: a run from the start of
-//! the file, or of a reader that has no short runs. Those usually continue, and a slow ramp would cost a round trip at
-//! each step.
+//! Invariant: a run's window is at most half of the bytes that it has read. The exception is a *scan*: a run from the
+//! start of the file, or of a reader that has no short runs. Those usually continue, and a slow ramp would cost a round
+//! trip at each step.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,8 +38,8 @@ const WINDOW_FACTOR: u64 = 4;
 const SCAN_ORIGIN_MAX: u64 = 1 << 20;
 /// A run that has a window and has read less than this is short: most of a scan's window would be wasted on it.
 const LONG_RUN_BYTES_MIN: u64 = 32 << 20;
-/// The window holds at most what the run reads in about this time. On a slow link, a larger one would commit to its
-/// nodes long before their load is known.
+/// The window holds at most the bytes that the run reads in about this time. On a slow link, a larger one would commit
+/// to its nodes long before their load is known.
 const WINDOW_TIME: Duration = Duration::from_secs(5);
 /// The window of the slowest runs.
 const SLOW_WINDOW_BYTES: u64 = 4 << 20;
@@ -69,7 +69,7 @@ pub(super) struct Piece<F> {
 }
 
 /// The pieces that overlap a read, in ascending order.
-pub(super) struct Supply<F> {
+pub(super) struct OverlappingPieces<F> {
     pub(super) pieces: Vec<Piece<F>>,
     /// Keeps the run from counting as idle. On a slow link, one read can outlast [`IDLE_PERIOD`].
     pub(super) in_use: Arc<()>,
@@ -120,7 +120,7 @@ impl<F: Clone> Runs<F> {
         bounds: Bounds,
         now: Instant,
         start: impl Fn(Extent) -> Option<F>,
-    ) -> Supply<F> {
+    ) -> OverlappingPieces<F> {
         let size = bounds.file_bytes;
         let start = |extent: Extent| Some(Piece { extent, fetch: start(extent)?, unread_bytes: extent.length() });
         let blocks = Extent { start: read.start / BLOCK * BLOCK, end: read.end.next_multiple_of(BLOCK).min(size) };
@@ -141,9 +141,9 @@ impl<F: Clone> Runs<F> {
                 run.pieces.insert(position, piece);
             }
         }
-        let supply = Supply { pieces: run.consume(read), in_use: Arc::clone(&run.in_use) };
+        let overlapping = OverlappingPieces { pieces: run.consume(read), in_use: Arc::clone(&run.in_use) };
         self.put_run(run);
-        supply
+        overlapping
     }
 
     pub(super) fn has_pieces(&self) -> bool {
@@ -208,8 +208,8 @@ impl<F: Clone> Run<F> {
             return 0;
         }
         let is_scan = self.is_trusted || self.track.origin < SCAN_ORIGIN_MAX;
-        let earned = if is_scan { dense_bytes * WINDOW_FACTOR } else { dense_bytes / WINDOW_FACTOR };
-        let window = earned.min(self.rate.bytes_in(WINDOW_TIME).max(SLOW_WINDOW_BYTES)).next_power_of_two();
+        let ramp_bytes = if is_scan { dense_bytes * WINDOW_FACTOR } else { dense_bytes / WINDOW_FACTOR };
+        let window = ramp_bytes.min(self.rate.bytes_in(WINDOW_TIME).max(SLOW_WINDOW_BYTES)).next_power_of_two();
         if window < WINDOW_BYTES_MIN { 0 } else { window }
     }
 

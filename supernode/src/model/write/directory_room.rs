@@ -3,8 +3,8 @@
 //! Invariant: such a quota refuses only growth that comes from outside its directory. It never refuses a deletion, not
 //! even one that reveals a larger earlier version, and never a restore to the original path. It purges nothing.
 //!
-//! A writer who may not write beside a limited directory must not shed the quota by replacing the directory. For her it
-//! is *pinned*: she cannot move or replace it, and deleting it leaves an empty one with the same quota.
+//! A writer who may not write beside a limited directory must not bypass the quota by replacing the directory. For her
+//! it is *pinned*: she cannot move or replace it, and deleting it leaves an empty one with the same quota.
 
 use common::error::Kind;
 use common::ids::DirectoryId;

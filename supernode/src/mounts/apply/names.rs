@@ -78,7 +78,7 @@ pub(super) fn rename(request: Request<'_>, asked: &Rename) -> Result<Applied, Ap
         check_expected(&target, asked.expected.as_ref())?;
     }
     let replace = if asked.if_absent { Replace::Nothing } else { Replace::FileOrEmptyDirectory };
-    // The holder may write beside every quota that such a move enters, so she could shed those anyway.
+    // The holder may write beside every quota that such a move enters, so she could bypass those anyway.
     let is_leased = |it: &Authorized<'_>| lease::is_own(request.at, it.path.as_str());
     let ignores_quotas = asked.is_acknowledged && is_leased(&source)? && is_leased(&target)?;
     Move { source: &source, target: &target, replace, ignores_quotas }.apply(target.disposal(asked.replaced)?)?;

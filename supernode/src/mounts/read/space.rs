@@ -107,9 +107,9 @@ pub(crate) fn of_directory(
         for room in rooms {
             match room.unit {
                 Unit::Bytes if bytes.is_none_or(|it: Figures| room.left < it.free) => {
-                    bytes = Some(show(viewer, &room)?);
+                    bytes = Some(to_figures(viewer, &room)?);
                 }
-                Unit::Files if room.left <= files.free => files = show(viewer, &room)?,
+                Unit::Files if room.left <= files.free => files = to_figures(viewer, &room)?,
                 Unit::Bytes | Unit::Files => {}
             }
         }
@@ -207,7 +207,8 @@ fn quota_of_bucket(at: ApplyContext<'_>, viewer: Viewer<'_>) -> rusqlite::Result
     Ok(Quota::new(details.quota_bytes, details.used_bytes, 0).with_usage(Scope::Bucket, usage))
 }
 
-fn show(viewer: Viewer<'_>, room: &Headroom) -> rusqlite::Result<Figures> {
+/// If the limit is hidden, the total is the caller's own usage plus the room.
+fn to_figures(viewer: Viewer<'_>, room: &Headroom) -> rusqlite::Result<Figures> {
     let total = match room.limit {
         Some(limit) => limit,
         None => own_usage(viewer)?.of(room.unit).saturating_add(room.left),
