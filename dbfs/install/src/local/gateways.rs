@@ -1,9 +1,11 @@
 //! Adds gateways to an existing installation. They hold no state, so their number can grow at any start.
 
 use cli::context::Context;
+use cli::options::Environment;
 use cli::output::failure::Failure;
 use cli::output::human;
 use proto::error::ErrorCode;
+use role::config;
 
 use super::layout::{GATEWAY_PORTS, InstallationDir, Plan};
 use super::{ports, provision};
@@ -54,4 +56,46 @@ pub(super) fn check_unchanged(plan: Option<&Plan>, wanted: Option<u32>) -> Resul
         return Err(Failure::of(ErrorCode::Exists, message).hint("stop it with `dbfs down` first"));
     }
     Ok(())
+}
+
+/// Returns `plan` with the URLs to print. The stored plan does not know whether a gateway's configuration or the
+/// environment turns on TLS.
+pub(super) fn with_configured_schemes(home: &InstallationDir, plan: &Plan, environment: &Environment) -> Plan {
+    let mut plan = plan.clone();
+    for gateway in plan.gateways_mut() {
+        if config::load(&home.config(&gateway.name), environment, &[]).is_ok_and(|it| it.gateway.tls.enabled) {
+            gateway.web = gateway.web.replace("http://", "https://");
+            gateway.s3 = gateway.s3.replace("http://", "https://");
+        }
+    }
+    plan
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::local::layout::{Durability, Size};
+
+    #[test]
+    fn gateway_with_tls_is_shown_with_https() {
+        let directory = tempfile::tempdir().unwrap();
+        let home = InstallationDir::new(directory.path().to_owned());
+        let size = Size { supernodes: 3, clusters: 1, nodes: 3 };
+        let plan = Plan::new(size, Durability::Full, 20_000..).unwrap().with_gateways(2, 20_000..).unwrap();
+        let plan = plan.with_s3(20_000..).unwrap();
+        for (gateway, enabled) in plan.gateways().iter().zip([true, false]) {
+            let file = home.config(&gateway.name);
+            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+            std::fs::write(file, format!("gateway:\n  tls:\n    enabled: {enabled}\n")).unwrap();
+        }
+        let shown = with_configured_schemes(&home, &plan, &Environment::default());
+        for (gateway, scheme) in shown.gateways().iter().zip(["https://", "http://"]) {
+            assert!(
+                gateway.web.starts_with(scheme) && gateway.s3.starts_with(scheme),
+                "{} {}",
+                gateway.web,
+                gateway.s3
+            );
+        }
+    }
 }

@@ -267,6 +267,10 @@ impl Plan {
         plan
     }
 
+    pub(super) fn gateways_mut(&mut self) -> &mut [Process] {
+        self.gateways.as_deref_mut().unwrap_or_default()
+    }
+
     pub(super) fn s3_urls(&self) -> Vec<&str> {
         self.gateways().iter().map(|gateway| gateway.s3.as_str()).filter(|url| !url.is_empty()).collect()
     }

@@ -8,7 +8,7 @@ use proto::error::ErrorCode;
 
 use super::launch::{ExitedProcess, LocalProcesses};
 use super::layout::{InstallationDir, Plan};
-use super::ready;
+use super::{gateways, ready};
 
 /// How long the other `dbfs up` may take to start the missing processes.
 const WAIT_MAX: Duration = Duration::from_secs(20);
@@ -84,6 +84,7 @@ async fn check_serves(
 }
 
 pub(super) fn report_already_running(context: &Context, home: &InstallationDir, plan: &Plan) -> Result<(), Failure> {
+    let plan = gateways::with_configured_schemes(home, plan, &context.environment);
     let directory = home.path().display().to_string();
     let urls: Vec<_> = plan.gateways().iter().map(|gateway| &gateway.web).collect();
     if context.console.is_json() {

@@ -305,6 +305,7 @@ fn print_banner(
     detached: bool,
 ) -> Result<(), Failure> {
     let console = &context.console;
+    let plan = gateways::with_configured_schemes(home, plan, &context.environment);
     let directory = home.path().display().to_string();
     if console.is_json() {
         console.document(&serde_json::json!({
