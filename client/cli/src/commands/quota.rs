@@ -2,7 +2,6 @@
 //! commands share: a size, or `none` for no limit.
 
 use std::fmt;
-use std::num::ParseIntError;
 use std::str::FromStr;
 
 use client::buckets::Limit;
@@ -45,18 +44,26 @@ pub struct SetArgs {
     /// An existing directory, or a bucket as /BUCKET
     path: String,
     /// The most bytes, such as 500GiB. `none` without --files removes both limits
-    #[arg(value_name = "SIZE|none")]
+    #[arg(value_name = "SIZE|none", value_parser = parse_size, allow_negative_numbers = true)]
     size: Quota,
     /// The most files. Without this option, a SIZE keeps the limit on files
-    #[arg(long, value_name = "N|none", value_parser = parse_files)]
+    #[arg(long, value_name = "N|none", value_parser = parse_files, allow_negative_numbers = true)]
     files: Option<Limit>,
     /// Print what would be done
     #[arg(short = 'n', long)]
     dry_run: bool,
 }
 
-fn parse_files(text: &str) -> Result<Limit, ParseIntError> {
-    Ok(Limit { max: if text == "none" { None } else { Some(text.parse()?) } })
+fn parse_size(text: &str) -> Result<Quota, String> {
+    text.parse::<Quota>().map_err(|error| format!("{error}, or `none` for no limit"))
+}
+
+fn parse_files(text: &str) -> Result<Limit, &'static str> {
+    if text == "none" {
+        return Ok(Limit { max: None });
+    }
+    let max = text.parse::<u64>().map_err(|_| "expected a whole number such as 100000, or `none` for no limit")?;
+    Ok(Limit { max: Some(max) })
 }
 
 pub(crate) async fn run(context: &Context, verb: Verb) -> Result<(), Failure> {
@@ -76,13 +83,22 @@ async fn set(context: &Context, args: SetArgs) -> Result<(), Failure> {
     };
     let quota = result.map_err(|error| Failure::from(error).at(path.as_str()))?;
     let console = &context.console;
-    if quota.limit_bytes.is_some_and(|limit| quota.used_bytes > Some(limit))
-        || quota.limit_files.is_some_and(|limit| quota.used_files > Some(limit))
-    {
-        console.warn(&format!("{} exceeds this quota; its files stay, but it cannot grow", console.name(&quota.path)));
+    if let Some(warning) = find_warning(&quota) {
+        console.warn(&format!("{} {warning}", console.name(&quota.path)));
     }
     let verb = if args.dry_run { "would have" } else { "has" };
     console.answer(&quota, || format!("{} {verb} {}", console.name_out(&quota.path), describe(&quota)))
+}
+
+/// The text that follows the path in a warning about a new quota.
+fn find_warning(quota: &PathQuota) -> Option<&'static str> {
+    // In CephFS, JuiceFS and XFS, 0 removes the limit.
+    if quota.limit_bytes == Some(0) || quota.limit_files == Some(0) {
+        return Some("cannot grow with a limit of 0; to remove a limit, use `none`");
+    }
+    let is_exceeded = quota.limit_bytes.is_some_and(|limit| quota.used_bytes > Some(limit))
+        || quota.limit_files.is_some_and(|limit| quota.used_files > Some(limit));
+    is_exceeded.then_some("exceeds this quota; its files stay, but it cannot grow")
 }
 
 fn to_change(size: Quota, files: Option<Limit>) -> QuotaChange {
@@ -185,6 +201,26 @@ mod tests {
         };
         assert_eq!([files("none", None), files("1KiB", Some("none"))], [Some(None); 2]);
         assert_eq!([files("1KiB", None), files("none", Some("7"))], [None, Some(Some(7))]);
-        assert!(parse_files("-1").is_err());
+    }
+
+    #[test]
+    fn negative_limit_is_refused_with_the_spelling_of_no_limit() {
+        for arguments in [&["set", "/lab/p", "-1"][..], &["set", "/lab/p", "1GiB", "--files", "-1"]] {
+            let command = <SetArgs as clap::Args>::augment_args(clap::Command::new("set"));
+            let error = command.try_get_matches_from(arguments).unwrap_err().to_string();
+            assert!(error.contains("or `none` for no limit"), "{error}");
+        }
+    }
+
+    #[test]
+    fn limit_of_zero_or_below_the_usage_gets_a_warning() {
+        let warning = |limit_bytes, limit_files| {
+            let quota = wire::PathQuota { limit_bytes, limit_files, used_bytes: Some(5), ..Default::default() };
+            find_warning(&PathQuota::from(quota))
+        };
+        assert!(warning(Some(0), None).unwrap().contains("`none`"));
+        assert!(warning(None, Some(0)).unwrap().contains("`none`"));
+        assert!(warning(Some(4), None).unwrap().starts_with("exceeds"));
+        assert_eq!(warning(Some(5), Some(1)), None);
     }
 }
