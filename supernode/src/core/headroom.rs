@@ -72,7 +72,7 @@ impl Headroom {
     pub(crate) fn refuse(&self, needed: u64) -> Refusal {
         let hint = match &self.holder {
             Holder::Directory(path) => {
-                format!("delete files in {path} or move them out, or ask the bucket's owner for a larger quota")
+                format!("delete files in {path} or move them out, or ask a manager of its parent for more room")
             }
             Holder::OtherLink => "replace the file instead of changing it in place".to_owned(),
             Holder::Bucket(_) | Holder::Owner => "delete files, or ask an administrator for a larger quota".to_owned(),
@@ -86,4 +86,17 @@ impl Headroom {
 pub(crate) fn refuse_link() -> Refusal {
     Refusal::new(Kind::Full, ErrorCode::Quota, "the file does not fit")
         .hint("ask the person who gave you the link to make room")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The owner of a bucket may be a group, whose members cannot set quotas.
+    #[test]
+    fn hint_of_a_directory_names_those_who_can_raise_its_quota() {
+        let holder = Holder::Directory("/lab/p".to_owned());
+        let refusal = Headroom { holder, unit: Unit::Bytes, left: 0, limit: None }.refuse(1);
+        assert!(refusal.hint_text().contains("a manager of its parent"), "{refusal:?}");
+    }
 }

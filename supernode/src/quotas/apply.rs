@@ -104,7 +104,9 @@ fn validate(at: ApplyContext<'_>, caller: Caller, command: &log::SetPathQuota) -
     at.demand_new_rules_at(path.as_str())?;
     let directory = match tree::lookup(tables, &bucket, &path)? {
         PathLookup::Directory(id) => id,
-        PathLookup::File { .. } => return Err(Refusal::not_a_directory(path.as_str()).into()),
+        PathLookup::File { .. } => {
+            return Err(Refusal::not_a_directory(path.as_str()).hint("set the quota on a directory").into());
+        }
         PathLookup::BelowFile(file) => return Err(Refusal::not_a_directory(&file).into()),
         PathLookup::Nothing { .. } => return Err(Refusal::no_path(&path).hint("create it with `dbfs mkdir`").into()),
     };

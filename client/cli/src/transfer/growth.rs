@@ -38,7 +38,7 @@ impl Account {
         let Amount { bytes, files } = self.balance.net();
         let refuse = |room: QuotaRoom, needed| {
             let room = QuotaRoom { holder: format!("directory {path}"), ..room };
-            let hint = format!("delete files in {path} or move them out, or ask the bucket's owner for a larger quota");
+            let hint = format!("delete files in {path} or move them out, or ask a manager of its parent for more room");
             Err(Failure::of(ErrorCode::Quota, room.describe(needed)).hint(hint).at(path.as_str()))
         };
         if let Some(left) = room_bytes.filter(|left| bytes > *left) {

@@ -181,3 +181,11 @@ fn member_sees_only_the_room_of_quotas_above_her_paths_and_a_link_sees_none() {
     let sender = upload_link(&mut group, "/ada/p");
     assert!(group.path_quotas(&sender, "/ada/p").is_empty());
 }
+
+#[test]
+fn quota_on_a_file_is_refused_with_the_hint_to_name_a_directory() {
+    let mut group = with_project();
+    let command =
+        log::SetPathQuota { caller: Some(group.caller("ada")), path: "/ada/p/f".to_owned(), ..Default::default() };
+    assert_eq!(group.run(Command::SetPathQuota(command)).unwrap_err().hint_text(), "set the quota on a directory");
+}
