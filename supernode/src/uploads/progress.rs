@@ -6,7 +6,7 @@ use common::error::Kind;
 use common::ids::{UploadId, UserId};
 use proto::error::ErrorCode;
 use proto::rights::Rights;
-use raft_server::row::{self, sql, unreadable};
+use raft_server::row::{self, sql};
 use rusqlite::Connection;
 
 use crate::core::permission::Caller;
@@ -28,7 +28,9 @@ raft_server::row! {
 /// The session `id`, if the calling user opened it and `caller` may write at the session's path.
 pub(crate) fn authorize(tables: &Connection, caller: Caller, id: UploadId) -> Result<UploadSession, ApplyError> {
     if let Some(session) = session::by_id(tables, id)?.filter(|session| session.user == caller.id)
-        && rules::rights(tables, caller, &session.path.parse().map_err(unreadable)?)?.contains(Rights::WRITE)
+        // `RecordUploads` does not check the path, and an error here would stop every member.
+        && let Ok(path) = session.path.parse()
+        && rules::rights(tables, caller, &path)?.contains(Rights::WRITE)
     {
         return Ok(session);
     }
