@@ -61,7 +61,7 @@ impl Admitted<'_> {
         Ok(self.slot().map(Slot::path).filter(|path| is_reported && path != asked.as_str()))
     }
 
-    /// Stores a copy of `source` with its own metadata, and returns the copy.
+    /// Stores a copy of `source` with its own metadata, and returns the copy. A restore keeps the writer (P13).
     pub(crate) fn store_copy(
         self,
         source: &Version,
@@ -74,7 +74,7 @@ impl Admitted<'_> {
         let metadata = self.metadata_of_object(entries, Attributes { digests, ..asked })?;
         let copy = Version {
             id: counter::next_upload_id(tables)?.version(),
-            user: self.editor.user,
+            user: if self.editor.past.is_some() { source.user } else { self.editor.user },
             modified_wall_millis: self.editor.wall_millis,
             metadata,
             ..source.clone()
