@@ -61,6 +61,8 @@ pub(crate) const ANNOUNCED_LOSSES: FeatureLevel = PURGE_RULES;
 pub(crate) const BUCKET_KEYS: FeatureLevel = PURGE_RULES;
 /// The names of removed users are kept, and their files can belong to an heir.
 pub(crate) const HEIRS: FeatureLevel = LEVEL_22;
+/// An administrator can name the owner of an upload.
+pub(crate) const NAMED_OWNERS: FeatureLevel = HEIRS;
 /// Administrators assign sites to clusters and places to buckets, and copies are spread over sites.
 pub(crate) const SITES: FeatureLevel = PURGE_RULES;
 

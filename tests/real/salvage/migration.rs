@@ -76,7 +76,7 @@ fn no_file_is_copied_until_its_bucket_has_a_place_in_the_target() {
 }
 
 #[test]
-fn buckets_of_groups_and_heirs_keep_their_owners() {
+fn buckets_and_files_of_groups_and_heirs_keep_their_owners() {
     let mut source = Installation::start(SHAPE);
     let admin = Actor::admin(&source);
     std::fs::write(source.scratch().join("file"), "shared").unwrap();
@@ -87,17 +87,24 @@ fn buckets_of_groups_and_heirs_keep_their_owners() {
     admin.ok("group add lab bob");
     admin.ok("bucket create project --owner group:lab");
     bob.ok("upload file /project/file");
+    admin.ok("upload file /project/own");
+    let cho = admin.add_user(&source, "cho");
+    cho.ok("upload file /cho/file");
+    admin.ok("user remove cho --give-to bob --yes");
     source.kill_all();
 
     let target = Installation::start(SHAPE);
     for _ in 0..2 {
         target.run(["salvage", source.data().to_str().unwrap(), "--to", "local:/"]).ok();
     }
-    let owners = json!([["admin", "admin"], ["bob", "admin"], ["bob-2", "bob"], ["project", "group:lab"]]);
+    let owners =
+        json!([["admin", "admin"], ["bob", "admin"], ["bob-2", "bob"], ["cho", "bob"], ["project", "group:lab"]]);
     assert_eq!(fields(target.run(["bucket", "list", "--json"]), &["name", "owner"]), owners);
     assert_eq!(fields(target.run(["user", "list", "--json"]), &["name"]), json!([["admin"], ["bob"]]));
     assert_eq!(fields(target.run(["group", "list", "--json"]), &["name", "members"]), json!([["lab", ["bob"]]]));
     assert_eq!(Actor::admin(&target).ok("cat /project/file"), "shared");
+    let owner = |path: &str| target.run(["stat", path, "--json"]).json()["owner"].clone();
+    assert_eq!(["/project/file", "/project/own", "/cho/file"].map(owner), ["bob", "admin", "bob"]);
 }
 
 #[test]

@@ -25,6 +25,7 @@ use proto::objects::v1::{
     Object, ObjectWrite, Pair, PartWrite, Retention, SetRetention,
 };
 use proto::objects::{KEY_BYTES_MAX, Purpose, key_of_path, path_of_key};
+use supernode::OWNER_HEADER;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -79,6 +80,8 @@ pub(super) struct Installation {
     pub(super) client: Client,
     /// The administrator who runs the salvage.
     pub(super) user: String,
+    /// Whether the target's feature level knows the [`OWNER_HEADER`].
+    accepts_owners: bool,
     runtime: Handle,
     streams: Semaphore,
     shutdown: Shutdown,
@@ -93,7 +96,8 @@ impl Installation {
                 .hint("log in as an administrator, or salvage to a local directory"));
         }
         let (streams, shutdown) = (Semaphore::new(STREAMS_MAX), context.shutdown.clone());
-        Ok(Self { client, user: user.name, runtime: Handle::current(), streams, shutdown })
+        let accepts_owners = client.objects().remembers_imports().await?;
+        Ok(Self { client, user: user.name, accepts_owners, runtime: Handle::current(), streams, shutdown })
     }
 
     /// Blocks until a request of [`Installation::client`] completes.
@@ -283,7 +287,7 @@ impl Installation {
         self.carry_mark(&entry.path, entry, version).map(|()| version)
     }
 
-    /// Adds the headers, tags and digests of `entry` to `attributes`, and writes it at `by_path`, or else at `key`.
+    /// Adds the owner, headers, tags and digests of `entry` to `attributes`. Writes it at `by_path`, or else at `key`.
     fn write_version(
         &self,
         key: &Key,
@@ -301,6 +305,12 @@ impl Installation {
         let metadata = Self::decline_inheritance(entry.metadata.iter().map(rename).collect());
         let Attributes { digests, headers, tags, parts, .. } = entry.attributes.clone();
         let mut attributes = Attributes { headers, tags, ..attributes };
+        if self.accepts_owners {
+            // Below feature level 22, any writer could store a header of this name.
+            attributes.headers.retain(|header| header.name != OWNER_HEADER);
+            let other = entry.owner.as_deref().filter(|owner| *owner != self.user);
+            attributes.headers.extend(other.map(|owner| Pair::new(OWNER_HEADER, owner)));
+        }
         if parts > 0 && !content.has_patches() && key.name.len() <= KEY_BYTES_MAX {
             let metadata = metadata.into_iter().map(|(name, value)| Pair::new(name, value)).collect();
             let description = Description { metadata, attributes: Some(attributes) };

@@ -46,8 +46,10 @@ impl LostCopy<'_> {
             report.console.warn(&format!("{name} becomes a separate file: its hard link in the target is lost"));
         }
         let Attributes { headers, tags, .. } = attributes;
+        let lost = object.entry.unwrap_or_default();
         Ok(Entry {
-            metadata: proto::metadata::for_copy(object.entry.unwrap_or_default().metadata),
+            metadata: proto::metadata::for_copy(lost.metadata),
+            owner: Some(lost.owner),
             // The target refuses an origin that the lost copy already has.
             attributes: Attributes { headers, tags, origin: None, ..entry.attributes.clone() },
             rest: entry.rest.clone(),

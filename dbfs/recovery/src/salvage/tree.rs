@@ -32,6 +32,8 @@ pub(super) struct Entry {
     /// The id of a file's version; 0 if it is unknown.
     pub(super) number: u64,
     pub(super) modified_millis: Option<u64>,
+    /// The user who has written or inherited a file. `None` if that user is unknown or was removed.
+    pub(super) owner: Option<String>,
     pub(super) origin: Origin,
     /// The S3 key relative to the file's directory, if the file's name is an alias.
     pub(super) rest: Option<String>,
@@ -52,6 +54,7 @@ impl Entry {
             content,
             number: 0,
             modified_millis: None,
+            owner: None,
             origin,
             rest: None,
             attributes,
@@ -318,6 +321,7 @@ impl<'a> Tree<'a> {
             metadata,
             number: id.get(),
             modified_millis,
+            owner: self.owner(id),
             attributes,
             is_incomplete,
             ..Entry::bare(path, Some(content), origin)
@@ -337,6 +341,16 @@ impl<'a> Tree<'a> {
     fn version(&self, id: VersionId) -> Result<VersionRow, Failure> {
         row::one(self.names.tables(), "SELECT * FROM versions WHERE version_id = ?1", [sql(id)])
             .map_err(|_| damaged("its metadata is unreadable"))
+    }
+
+    fn owner(&self, id: VersionId) -> Option<String> {
+        let query = if self.names.has_table("heirs") {
+            "SELECT u.name FROM versions v LEFT JOIN heirs h ON h.user_id = v.user_id
+             CROSS JOIN users u ON u.user_id = coalesce(h.heir_id, v.user_id) WHERE v.version_id = ?1"
+        } else {
+            "SELECT u.name FROM versions v CROSS JOIN users u ON u.user_id = v.user_id WHERE v.version_id = ?1"
+        };
+        row::one(self.names.tables(), query, [sql(id)]).ok()
     }
 
     fn own_content(&self, id: VersionId, path: &RemotePath, version: &VersionRow) -> Result<Content, Failure> {

@@ -6,12 +6,13 @@
 //! its row, so an heir gains no right.
 
 use common::ids::{UserId, VersionId};
+use proto::account::REMOVED_NAME;
 use raft_server::row::{self, sql};
 use rusqlite::Connection;
 
 use crate::model::access::user;
-use crate::model::levels;
 use crate::model::upgrade::added::AddedAt;
+use crate::model::{counter, levels};
 
 const TABLES: AddedAt = AddedAt(levels::HEIRS);
 
@@ -58,6 +59,18 @@ pub(crate) fn without_heir(tables: &Connection) -> rusqlite::Result<Vec<UserId>>
 pub(crate) fn record_removal(tables: &Connection, user: UserId, name: &str) -> rusqlite::Result<()> {
     let statement = "INSERT INTO heirs (user_id, name, heir_id) VALUES (?1, ?2, ?1) ON CONFLICT (user_id) DO NOTHING";
     TABLES.execute(tables, statement, (sql(user), name))
+}
+
+/// A writer whose heir is the existing user `heir`. If there is none, adds one that has never had an account.
+pub(crate) fn ensure_predecessor(tables: &Connection, heir: UserId) -> rusqlite::Result<UserId> {
+    let query = "SELECT user_id FROM heirs WHERE heir_id = ?1 ORDER BY user_id LIMIT 1";
+    if let Some(writer) = TABLES.first(tables, query, [sql(heir)])? {
+        return Ok(writer);
+    }
+    let writer = UserId::new(counter::USER.next(tables)?);
+    record_removal(tables, writer, REMOVED_NAME)?;
+    set_heir(tables, writer, heir)?;
+    Ok(writer)
 }
 
 /// Gives `heir` the files that `removed` has written or inherited. Call [`record_removal`] first.

@@ -3,7 +3,7 @@
 use std::ops::Deref;
 use std::time::Duration;
 
-use common::ids::VersionId;
+use common::ids::{UserId, VersionId};
 use proto::changes::v1::change::Cause;
 use proto::names_log::v1::demand::Reach;
 use proto::objects::v1::{Origin, VersioningState};
@@ -59,6 +59,8 @@ pub(crate) struct Editor<'a> {
     pub(super) difference: Option<Difference>,
     /// The origin of the version or delete marker that the editor imports.
     pub(super) origin: Option<Box<Origin>>,
+    /// Set if an administrator writes the version for this user.
+    pub(super) owner: Option<UserId>,
     /// Set if the write is a restore.
     pub(super) past: Option<Past>,
     /// For the change feed.
@@ -83,6 +85,7 @@ impl<'a> Writer<'a> {
             disposal: Disposal::default(),
             difference: None,
             origin: None,
+            owner: None,
             past: None,
             cause: Cause::Unspecified,
         })

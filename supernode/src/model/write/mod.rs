@@ -45,6 +45,7 @@ pub(crate) mod incomplete;
 mod inherit;
 pub(crate) mod new_version;
 pub(crate) mod other_names;
+pub(crate) mod owner;
 pub(crate) mod patch;
 mod room;
 

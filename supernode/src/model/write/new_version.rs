@@ -331,6 +331,8 @@ impl Admitted<'_> {
     /// limit.
     pub(crate) fn store(self, row: &Version) -> rusqlite::Result<()> {
         let Self { editor, destination, others, may_need_room, .. } = self;
+        let given = editor.give_to_owner(row)?;
+        let row = given.as_ref().unwrap_or(row);
         match destination {
             Destination::File(slot) => {
                 let row = arrival::prepare(editor.at.tables, row, &slot)?;

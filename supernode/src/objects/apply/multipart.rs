@@ -84,7 +84,8 @@ pub(super) fn complete(
     let size_bytes = parts.values().map(|part| part.size_bytes).sum();
     let admitted = target
         .offer(NewVersion { credit: Credit::Parts, ..request.new_version(size_bytes) })?
-        .admit_object(&change.key, attributes.origin.as_deref())?;
+        .admit_object(&change.key, attributes.origin.as_deref())?
+        .with_named_owner(request.caller, Some(&attributes))?;
     admitted.check_id(upload.id)?;
     let row = assemble(&admitted.editor, &upload, &parts, admitted.metadata_of_object(entries, attributes)?)?;
     admitted.with_cause(Cause::Multipart).store(&row)?;

@@ -1,5 +1,6 @@
 //! Imported versions: their order, ids, times and locks, and who may write them.
 
+use common::ids::VersionId;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::origin::Position::{self, NewerThan, OlderThan};
 use proto::objects::v1::{Attributes, Change, Origin, Outcome, Unit, VersioningState};
@@ -9,9 +10,12 @@ use proto::rights::Rights;
 use super::objects::{change, versioned};
 use crate::core::attributes::DAY_MILLIS;
 use crate::machine::fixture::TestGroup;
+use crate::model::access::heirs;
 use crate::model::levels;
 use crate::model::names::past_imports;
 use crate::model::upgrade::migrations;
+use crate::model::versions::version;
+use crate::model::write::owner::OWNER_HEADER;
 use crate::objects::read::{Object, list};
 
 pub(crate) fn origin(id: &str, modified_wall_millis: u64, position: Position) -> Origin {
@@ -283,6 +287,33 @@ fn imports_of_older_tables_are_carried_to_another_installation_by_an_administrat
     assert!(!past_imports::contains(&target.tables, bucket, "k", &imported).unwrap());
     target.change_object("root", remember(digest)).unwrap();
     assert!(past_imports::contains(&target.tables, bucket, "k", &imported).unwrap());
+}
+
+#[test]
+fn owner_that_an_administrator_names_is_not_the_writer_and_survives_a_restore() {
+    let owned_by =
+        |name: &str| write(Attributes { headers: vec![wire::Pair::new(OWNER_HEADER, name)], ..Attributes::default() });
+    let row = |group: &TestGroup, id: u64| version::referenced(&group.tables, VersionId::new(id)).unwrap();
+    let mut group = versioned();
+    assert_eq!(group.put_write("ada", owned_by("bob"), b"content").unwrap_err(), "E_DENIED");
+
+    let ids = ["bob", "bob", "zoe"].map(|name| group.put_write("root", owned_by(name), b"content").unwrap());
+    let [first, second, of_unknown] = ids.map(|id| row(&group, id));
+    let bob = group.user("bob").id;
+    assert_ne!(first.user, bob);
+    assert_eq!(heirs::owner(&group.tables, first.user).unwrap(), bob);
+    assert_eq!([second.user, of_unknown.user], [first.user, group.user("root").id]);
+    assert!(first.attributes().headers.is_empty());
+
+    for (to, writer) in [("/ada/k", first.user), ("/ada/copy", group.user("ada").id)] {
+        let copy = group.copy_file("/ada/k", Some(first.id.get()), to).unwrap();
+        assert_eq!(row(&group, copy.version).user, writer, "{to}");
+    }
+    group.check_accounts();
+
+    let mut earlier = TestGroup::at_level(levels::PREVIOUS_LEVEL);
+    let id = earlier.put_write("root", owned_by("bob"), b"content").unwrap();
+    assert_eq!(row(&earlier, id).user, earlier.user("root").id);
 }
 
 #[test]

@@ -306,7 +306,8 @@ pub(super) fn plan<'a>(
         ..NewVersion::default()
     };
     let target = author.authorize_upload(&path, new.condition, session.key)?;
-    let admitted = target.offer(new)?.admit_upload(write)?;
+    let attributes = write.and_then(|write| write.attributes.as_ref());
+    let admitted = target.offer(new)?.admit_upload(write)?.with_named_owner(caller, attributes)?;
     let metadata = admitted.metadata_of_upload(session, digest)?;
     Ok(Plan { admitted, path: target.path.clone(), metadata, digest })
 }

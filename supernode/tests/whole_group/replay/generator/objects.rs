@@ -52,10 +52,18 @@ fn origin(draw: &Draw) -> Option<s3::Origin> {
     })
 }
 
+fn header(draw: &Draw) -> s3::Pair {
+    if draw.chance(15) {
+        s3::Pair::new(dbfs_supernode::OWNER_HEADER, "bob")
+    } else {
+        s3::Pair::new("cache-control", "private")
+    }
+}
+
 pub fn attributes(draw: &Draw) -> Option<s3::Attributes> {
     draw.maybe(40, || s3::Attributes {
         digests: digests(draw),
-        headers: Vec::from_iter(draw.maybe(40, || s3::Pair::new("cache-control", "private"))),
+        headers: Vec::from_iter(draw.maybe(40, || header(draw))),
         tags: draw.maybe(40, || tags(draw)).unwrap_or_default(),
         retention: draw.maybe(15, || retention(draw)),
         legal_hold: draw.chance(10),
