@@ -45,6 +45,11 @@ impl Caller {
         self.id == ANONYMOUS
     }
 
+    /// Whether the caller is an administrator, and is not limited by a key.
+    pub(crate) const fn is_unrestricted_admin(self) -> bool {
+        self.admin && self.key.is_none()
+    }
+
     pub(crate) const fn with_public(self, public: bool) -> Self {
         Self { public, ..self }
     }

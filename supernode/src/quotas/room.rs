@@ -59,7 +59,7 @@ pub(super) fn inquire(
     if !key_rights.contains(Rights::WRITE) || is_share_link(tables, caller)? {
         return Ok(None);
     }
-    let is_exact = caller.admin && caller.key.is_none();
+    let is_exact = caller.is_unrestricted_admin();
     let path = if path.is_root() { &scope } else { path };
     if path.is_root() {
         let bytes = room::of_caller(at, caller)?.map(|it| describe_account(tables, caller.id, &it)).transpose()?;

@@ -32,7 +32,7 @@ pub(crate) fn by_name(tables: &Connection, name: &str) -> Result<User, ApplyErro
 /// group, because its buckets count against nobody's quota.
 pub(crate) fn of_new(tables: &Connection, caller: Caller, name: &str) -> Result<User, ApplyError> {
     if group_in(tables, name)?.is_none() {
-        if caller.admin && caller.key.is_none() {
+        if caller.is_unrestricted_admin() {
             check_prefix(tables, name)?;
         }
         return user::account(tables, caller, name);

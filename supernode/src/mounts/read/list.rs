@@ -66,7 +66,7 @@ pub(crate) fn mounts(
 
 /// The mounts from `first_id` on, in order of id: enough for one page, and the first of the next.
 fn candidates(tables: &Connection, caller: Caller, first_id: u64) -> rusqlite::Result<Vec<Mount>> {
-    if caller.admin && caller.key.is_none() {
+    if caller.is_unrestricted_admin() {
         let query = "SELECT * FROM mounts WHERE mount_id >= ?1 ORDER BY mount_id LIMIT ?2";
         return row::all(tables, query, (sql(first_id), PAGE_MOUNTS + 1));
     }

@@ -135,7 +135,7 @@ pub(crate) fn of_directory(
         has_quota: bytes.is_some(),
         redundancy: may_write.then_some(redundancy),
         clusters: AllowedClusters::at_path(tables, path)?,
-        is_exact: caller.admin && caller.key.is_none(),
+        is_exact: caller.is_unrestricted_admin(),
     })
 }
 

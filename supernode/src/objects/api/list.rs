@@ -22,7 +22,7 @@ pub(crate) async fn objects(call: Call, request: wire::ListObjectsRequest) -> Re
     let session = LoginSession::authenticate(&call).await?;
     let query = move |tables: &Connection| {
         let caller = session.caller(tables)?;
-        Ok((list::objects(tables, caller, &request)?, caller.admin && caller.key.is_none()))
+        Ok((list::objects(tables, caller, &request)?, caller.is_unrestricted_admin()))
     };
     let ((objects, pager), may_import) = call.scan(query).await?;
     let objects = objects.into_iter().map(|mut object| {

@@ -26,7 +26,7 @@ pub(crate) async fn handle(call: Call, request: wire::ListStoresRequest) -> Resu
     call.context.require_leader()?;
     let is_admin = move |tables: &Connection| {
         let caller = session.caller(tables)?;
-        Ok(caller.admin && caller.key.is_none())
+        Ok(caller.is_unrestricted_admin())
     };
     let sees_all = request.name.is_empty() && call.context.read_local(is_admin).await?;
     let unregistered = if sees_all { stranded::unregistered(&call.context).await? } else { Vec::new() };
@@ -146,7 +146,7 @@ fn redact(mut status: wire::StoreStatus, caller: Caller, rights: Rights) -> wire
         if !rights.contains(Rights::LIST) {
             (shard.keys, shard.bytes) = (0, 0);
         }
-        if !caller.admin || caller.key.is_some() {
+        if !caller.is_unrestricted_admin() {
             shard.replicas.iter_mut().for_each(|replica| replica.error.clear());
         }
     }

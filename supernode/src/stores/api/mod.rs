@@ -36,6 +36,6 @@ fn find(tables: &Connection, caller: Caller, name: &str) -> Result<(KvStore, Rig
             return Ok((store, rights));
         }
     }
-    let (missing, sees_all) = (Refusal::no_store(name), caller.admin && caller.key.is_none());
+    let (missing, sees_all) = (Refusal::no_store(name), caller.is_unrestricted_admin());
     Err(if sees_all { missing } else { missing.mark_denied(&format!("/{name}")) }.into())
 }
