@@ -8,7 +8,6 @@ use common::path::RemotePath;
 use proto::buckets::v1::room_limit::Holder;
 use proto::buckets::v1::{self as wire, Limit};
 use proto::error::ErrorCode;
-use proto::mounts::v1::QuotaRoom;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -132,42 +131,6 @@ impl From<wire::RoomLimit> for RoomLimit {
         };
         let name = Some(limit.name).filter(|name| !name.is_empty());
         Self { room: limit.room, holder, name, limit: limit.limit, used: limit.used }
-    }
-}
-
-/// Files and their total size, as a quota counts them.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Amount {
-    /// The total size of the files.
-    pub bytes: u64,
-    /// The number of the files, without directories.
-    pub files: u64,
-}
-
-impl Amount {
-    /// One file of this size.
-    pub const fn file(bytes: u64) -> Self {
-        Self { bytes, files: 1 }
-    }
-
-    /// The saturating sum.
-    pub const fn plus(self, other: Self) -> Self {
-        Self { bytes: self.bytes.saturating_add(other.bytes), files: self.files.saturating_add(other.files) }
-    }
-
-    /// The saturating difference.
-    pub const fn minus(self, other: Self) -> Self {
-        Self { bytes: self.bytes.saturating_sub(other.bytes), files: self.files.saturating_sub(other.files) }
-    }
-
-    /// Whether it has neither bytes nor files.
-    pub const fn is_zero(self) -> bool {
-        self.bytes == 0 && self.files == 0
-    }
-
-    /// The files or the bytes, whichever `room` limits.
-    pub const fn counted_by(self, room: &QuotaRoom) -> u64 {
-        if room.counts_files { self.files } else { self.bytes }
     }
 }
 

@@ -57,7 +57,7 @@ pub mod metadata;
 pub mod no_key;
 pub mod no_space;
 pub mod patches;
-mod quota_room;
+pub mod quota_room;
 pub mod rights;
 
 pub mod trace;

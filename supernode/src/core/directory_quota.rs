@@ -5,6 +5,7 @@
 use std::cmp::Reverse;
 
 use common::ids::DirectoryId;
+use proto::quota_room::Amount;
 
 use crate::core::headroom::Unit;
 
@@ -28,30 +29,6 @@ impl Limits {
     }
 }
 
-/// Files and their total size. Directories and their markers are no files.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Amount {
-    pub(crate) bytes: u64,
-    pub(crate) files: u64,
-}
-
-impl Amount {
-    pub(crate) const fn file(bytes: u64) -> Self {
-        Self { bytes, files: 1 }
-    }
-
-    pub(crate) const fn of(self, unit: Unit) -> u64 {
-        match unit {
-            Unit::Bytes => self.bytes,
-            Unit::Files => self.files,
-        }
-    }
-
-    const fn plus(self, other: Self) -> Self {
-        Self { bytes: self.bytes.saturating_add(other.bytes), files: self.files.saturating_add(other.files) }
-    }
-}
-
 /// A directory with its limits and its usage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DirectoryQuota {
@@ -64,12 +41,12 @@ pub(crate) struct DirectoryQuota {
 impl DirectoryQuota {
     /// `None` means no limit.
     pub(crate) fn left(&self, unit: Unit) -> Option<u64> {
-        Some(self.limits.of(unit)?.saturating_sub(self.used.of(unit)))
+        Some(self.limits.of(unit)?.saturating_sub(unit.count(self.used)))
     }
 
     /// Whether more than 90 % of a limit is used.
     pub(crate) fn is_nearly_full(&self) -> bool {
-        let is_near = |unit, limit: u64| u128::from(self.used.of(unit)) * 10 > u128::from(limit) * 9;
+        let is_near = |unit: Unit, limit: u64| u128::from(unit.count(self.used)) * 10 > u128::from(limit) * 9;
         Unit::ALL.into_iter().any(|unit| self.limits.of(unit).is_some_and(|limit| is_near(unit, limit)))
     }
 }
@@ -156,7 +133,7 @@ impl Charges {
 impl Charge {
     fn find_shortage(&self, added: Amount, unit: Unit) -> Option<Shortage<'_>> {
         let left = self.quota.left(unit)?;
-        let needed = added.of(unit).saturating_mul(self.names).saturating_sub(self.freed.of(unit));
+        let needed = unit.count(added).saturating_mul(self.names).saturating_sub(unit.count(self.freed));
         (needed > left).then_some(Shortage { quota: &self.quota, unit, needed, left })
     }
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use common::error::Kind;
 use proto::error::ErrorCode;
 use proto::mounts::v1::QuotaRoom;
+use proto::quota_room::{Amount, directory_hint};
 
 use crate::core::refusal::Refusal;
 
@@ -17,6 +18,13 @@ pub(crate) enum Unit {
 
 impl Unit {
     pub(crate) const ALL: [Self; 2] = [Self::Bytes, Self::Files];
+
+    pub(crate) const fn count(self, amount: Amount) -> u64 {
+        match self {
+            Self::Bytes => amount.bytes,
+            Self::Files => amount.files,
+        }
+    }
 }
 
 /// The holder of a limit.
@@ -71,9 +79,7 @@ impl Headroom {
     /// The refusal of `needed` more, without a breakdown of the usage.
     pub(crate) fn refuse(&self, needed: u64) -> Refusal {
         let hint = match &self.holder {
-            Holder::Directory(path) => {
-                format!("delete files in {path} or move them out, or ask a manager of its parent for more room")
-            }
+            Holder::Directory(path) => directory_hint(path),
             Holder::OtherLink => "replace the file instead of changing it in place".to_owned(),
             Holder::Bucket(_) | Holder::Owner => "delete files, or ask an administrator for a larger quota".to_owned(),
             Holder::User(name) => format!("raise it with `dbfs user set {name} --quota SIZE`, or empty the trash"),

@@ -8,13 +8,13 @@ use proto::error::RpcError;
 use proto::mounts::RENEWALS_PER_LEASE;
 use proto::names_log::v1 as log;
 use proto::names_log::v1::command::Body as Command;
+use proto::quota_room::Amount;
 use rusqlite::Connection;
 
 use super::{apply, read, room};
 use crate::context::call::Call;
 use crate::context::convert;
 use crate::context::login_session::LoginSession;
-use crate::core::directory_quota::Amount;
 use crate::model::apply_context::ApplyContext;
 use crate::model::delegations::queries::{Extent, check_read};
 use crate::model::mounts::lease;

@@ -7,10 +7,10 @@ use common::ids::UserId;
 use common::path::RemotePath;
 use proto::buckets::v1 as wire;
 use proto::buckets::v1::room_limit::Holder as WireHolder;
+use proto::quota_room::Amount;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
-use crate::core::directory_quota::Amount;
 use crate::core::headroom::{Headroom, Holder, Unit};
 use crate::core::permission::Caller;
 use crate::core::room::{Redundancy, Room};
@@ -70,8 +70,8 @@ pub(super) fn inquire(
     let (bucket, rules) = rules::rules(tables, caller, path)?;
     let Some(bucket) = bucket.filter(|_| rules.rights(caller).contains(Rights::WRITE)) else { return Ok(None) };
     let room = room::at_path(at, caller, path, Demand::of_inquiry(0))?;
-    if let Some(short) = room.bytes.iter().chain(&room.files).find(|it| added.of(it.unit) > it.left) {
-        return Err(short.refuse(added.of(short.unit)).into());
+    if let Some(short) = room.bytes.iter().chain(&room.files).find(|it| it.unit.count(added) > it.left) {
+        return Err(short.refuse(short.unit.count(added)).into());
     }
     let describe = |headroom: Option<Headroom>| headroom.map(|it| describe(tables, &bucket, path, &it)).transpose();
     Ok(Some(Inquiry {
@@ -91,7 +91,7 @@ fn describe(
 ) -> rusqlite::Result<wire::RoomLimit> {
     let used_below = |directory: &str| {
         let quota = room::quotas_at(tables, bucket, path)?.into_iter().find(|it| it.path == directory);
-        Ok::<_, rusqlite::Error>(quota.map(|it| it.used.of(headroom.unit)))
+        Ok::<_, rusqlite::Error>(quota.map(|it| headroom.unit.count(it.used)))
     };
     let described = match &headroom.holder {
         Holder::Directory(directory) => {

@@ -12,12 +12,12 @@ use proto::buckets::v1 as wire;
 use proto::error::ErrorCode;
 use proto::mounts::v1::Inode;
 use proto::objects::v1::Attributes;
+use proto::quota_room::Amount;
 use proto::rights::Rights;
 use raft_server::row::{self, Encoded, TableRow, sql, unreadable};
 use rusqlite::Connection;
 
 use super::compare::{Comparison, Pair, Visitor, entry_at};
-use crate::core::directory_quota::Amount;
 use crate::core::node::Content;
 use crate::core::refusal::Refusal;
 use crate::core::tense::Series;

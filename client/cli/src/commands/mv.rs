@@ -6,10 +6,10 @@
 use std::iter::Peekable;
 use std::pin::pin;
 
-use client::quotas::Amount;
 use common::path::RemotePath;
 use futures::{StreamExt, TryStreamExt};
 use proto::error::ErrorCode;
+use proto::quota_room::Amount;
 use serde_json::json;
 
 use crate::commands::public::PublicPaths;

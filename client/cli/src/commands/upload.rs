@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::pin::pin;
 
-use client::quotas::Amount;
 use common::ids::VersionId;
 use common::path::RemotePath;
 use common::time::Clock;
@@ -14,6 +13,7 @@ use common::units::ByteCount;
 use futures::TryStreamExt;
 use proto::error::ErrorCode;
 use proto::metadata::recorded_mtime_nanos;
+use proto::quota_room::Amount;
 use serde_json::json;
 
 use crate::connection::Connection;

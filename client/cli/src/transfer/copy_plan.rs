@@ -7,7 +7,6 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use client::quotas::Amount;
 use common::ids::VersionId;
 use common::path::RemotePath;
 use futures::{StreamExt, TryStreamExt};
@@ -15,6 +14,7 @@ use prost::Message;
 use proto::error::ErrorCode;
 use proto::metadata::recorded_mtime_nanos;
 use proto::names::v1 as wire;
+use proto::quota_room::Amount;
 use tokio::sync::Semaphore;
 
 use crate::context::Context;

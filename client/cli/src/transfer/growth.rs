@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 
 use client::Client;
-use client::quotas::{Amount, PathQuota};
+use client::quotas::PathQuota;
 use common::path::RemotePath;
 use proto::error::ErrorCode;
 use proto::mounts::v1::QuotaRoom;
+use proto::quota_room::{Amount, directory_hint};
 
 use crate::output::failure::Failure;
 
@@ -38,8 +39,7 @@ impl Account {
         let Amount { bytes, files } = self.balance.net();
         let refuse = |room: QuotaRoom, needed| {
             let room = QuotaRoom { holder: format!("directory {path}"), ..room };
-            let hint = format!("delete files in {path} or move them out, or ask a manager of its parent for more room");
-            Err(Failure::of(ErrorCode::Quota, room.describe(needed)).hint(hint).at(path.as_str()))
+            Err(Failure::of(ErrorCode::Quota, room.describe(needed)).hint(directory_hint(path)).at(path.as_str()))
         };
         if let Some(left) = room_bytes.filter(|left| bytes > *left) {
             return refuse(QuotaRoom { left, limit: *limit_bytes, ..QuotaRoom::default() }, bytes);

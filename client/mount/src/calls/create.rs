@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use client::quotas::Amount;
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
+use proto::quota_room::Amount;
 
 use super::lookup::check_name;
 use super::name_change::{NameChange, Route};

@@ -2,8 +2,8 @@
 //!
 //! Invariant: a new name appears with the content that was written before. Programs publish a file by linking it.
 
-use client::quotas::Amount;
 use proto::mounts::LINKS_MAX;
+use proto::quota_room::Amount;
 
 use super::lookup::check_name;
 use super::name_change::{ChangedNodes, NameChange, Route};

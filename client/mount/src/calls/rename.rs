@@ -3,9 +3,9 @@
 //! Invariant: a file that replaces another does so with its content. Programs save by writing a new file and renaming
 //! it, and must not be left with an empty one. See also `publish/incomplete.rs`.
 
-use client::quotas::Amount;
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
+use proto::quota_room::Amount;
 
 use super::lookup::check_name;
 use super::name_change::{ChangedNodes, NameChange, Route};

@@ -3,9 +3,9 @@
 //! Invariant (P15): a refused link goes to the recovery directory as a copy. Its program believes that the link exists,
 //! and may remove the file's other name next.
 
-use client::quotas::Amount;
 use proto::mounts::v1 as wire;
 use proto::mounts::v1::change::Action;
+use proto::quota_room::Amount;
 
 use super::Publisher;
 use crate::context::changes::ChangeInFlight;

@@ -8,9 +8,9 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use client::quotas::Amount;
 use common::time::Instant;
 use proto::mounts::v1::QuotaRoom;
+use proto::quota_room::Amount;
 
 /// How long an answer admits further changes. Other clients may be filling the same directory.
 pub(crate) const ANSWER_LIFETIME: Duration = Duration::from_secs(1);

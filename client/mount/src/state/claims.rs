@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::quotas::Amount;
 use common::time::Instant;
 use proto::mounts::v1 as wire;
+use proto::quota_room::Amount;
 
 use super::State;
 use super::budgets::{Charge, Verdict};

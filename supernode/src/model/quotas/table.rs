@@ -4,10 +4,11 @@
 //! directory, and is deleted with it. The usage is not stored here: it is the directory's totals.
 
 use common::ids::{BucketId, DirectoryId};
+use proto::quota_room::Amount;
 use raft_server::row::{self, TableRow, sql};
 use rusqlite::Connection;
 
-use crate::core::directory_quota::{Amount, DirectoryQuota, Limits};
+use crate::core::directory_quota::{DirectoryQuota, Limits};
 use crate::model::names::{parent, subtree_totals};
 use crate::model::schema::{ROOT, TRASH};
 use crate::model::upgrade::added::AddedAt;

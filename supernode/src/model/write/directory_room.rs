@@ -13,9 +13,10 @@ use proto::changes::v1::change::Kind as ChangeKind;
 use proto::error::ErrorCode;
 use proto::names_log::v1::MetadataList;
 use proto::objects::v1::Write;
+use proto::quota_room::Amount;
 use proto::rights::Rights;
 
-use crate::core::directory_quota::{self, Amount, Charges, DirectoryQuota, Shortage};
+use crate::core::directory_quota::{self, Charges, DirectoryQuota, Shortage};
 use crate::core::node::NameIn;
 use crate::core::quota::round_up_room;
 use crate::core::refusal::Refusal;

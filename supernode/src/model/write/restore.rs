@@ -4,8 +4,8 @@ use common::ids::{DirectoryId, VersionId};
 use common::lifecycle::VersionEvent;
 use common::path::RemotePath;
 use proto::objects::key_of_copy;
+use proto::quota_room::Amount;
 
-use crate::core::directory_quota::Amount;
 use crate::core::node::{Content, NameIn};
 use crate::core::refusal::Refusal;
 use crate::core::tense::Series;

@@ -2,9 +2,10 @@
 
 use consensus::level_of_tables;
 use proto::objects::v1::Write;
+use proto::quota_room::Amount;
 
 use crate::core::difference::Difference;
-use crate::core::directory_quota::{Amount, Charges};
+use crate::core::directory_quota::Charges;
 use crate::core::headroom::{self, Unit};
 use crate::core::node::Content;
 use crate::core::publication::Target;

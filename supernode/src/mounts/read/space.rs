@@ -10,10 +10,10 @@
 use common::path::RemotePath;
 use proto::mounts::v1::{GetSpaceRequest, Quotas, Space};
 use proto::objects::v1::VersioningState;
+use proto::quota_room::Amount;
 use proto::rights::Rights;
 use rusqlite::Connection;
 
-use crate::core::directory_quota::Amount;
 use crate::core::headroom::{Headroom, Unit};
 use crate::core::permission::Caller;
 use crate::core::quota::{Quota, Scope};
@@ -211,7 +211,7 @@ fn quota_of_bucket(at: ApplyContext<'_>, viewer: Viewer<'_>) -> rusqlite::Result
 fn to_figures(viewer: Viewer<'_>, room: &Headroom) -> rusqlite::Result<Figures> {
     let total = match room.limit {
         Some(limit) => limit,
-        None => own_usage(viewer)?.of(room.unit).saturating_add(room.left),
+        None => room.unit.count(own_usage(viewer)?).saturating_add(room.left),
     };
     Ok(Figures { total, free: room.left })
 }

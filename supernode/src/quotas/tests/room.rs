@@ -2,11 +2,11 @@
 
 use proto::buckets::v1::{Room, RoomLimit};
 use proto::names_log::v1::change_access::Change;
+use proto::quota_room::Amount;
 use proto::rights::Rights;
 
 use super::access::{MEMBER, upload_link};
 use super::*;
-use crate::core::directory_quota::Amount;
 use crate::machine::fixture::{only, refusal};
 use crate::model::quotas::room::in_bucket;
 use crate::quotas::room::inquire;

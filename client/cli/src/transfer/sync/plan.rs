@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use client::Client;
 use client::names::Removal;
-use client::quotas::Amount;
 use proto::error::ErrorCode;
+use proto::quota_room::Amount;
 
 use super::compare::Comparison;
 use super::difference::{Difference, Reason};

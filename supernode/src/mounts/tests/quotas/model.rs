@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use common::ids::UploadId;
 use proptest::prelude::{Just, ProptestConfig, Strategy, prop, prop_oneof};
 use proptest::proptest;
+use proto::quota_room::Amount;
 
 use super::*;
-use crate::core::directory_quota::{Amount, DirectoryQuota};
+use crate::core::directory_quota::DirectoryQuota;
 use crate::core::headroom::Unit;
 use crate::files::read::list::{Listing, recursive};
 use crate::model::quotas::table;
@@ -158,8 +159,8 @@ fn run(operations: &[Operation]) -> TestGroup {
             assert_eq!(quota.used, recount(&group, &quota.path), "{operation:?}");
             let Some(old) = before.get(&id).filter(|_| !is_restore) else { continue };
             for unit in Unit::ALL {
-                let allowed = quota.limits.of(unit).unwrap_or(u64::MAX).max(old.used.of(unit));
-                assert!(quota.used.of(unit) <= allowed, "{operation:?} turned {old:?} into {quota:?}");
+                let allowed = quota.limits.of(unit).unwrap_or(u64::MAX).max(unit.count(old.used));
+                assert!(unit.count(quota.used) <= allowed, "{operation:?} turned {old:?} into {quota:?}");
             }
         }
     }
