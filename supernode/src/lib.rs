@@ -75,7 +75,6 @@ pub use config::Config;
 pub use context::names_group::NamesMachine;
 pub use machine::names_machine;
 pub use model::upgrade::migrations::add_past_imports;
-pub use model::write::owner::OWNER_HEADER;
 pub use raft_server::process::Error;
 pub use run::{member_settings, open_stopped, run};
 pub use server::seams::Seams;

@@ -75,6 +75,11 @@ impl NamesGroup {
         Err(self.level_error(level, features))
     }
 
+    /// Like [`NamesGroup::confirm_level`], for the leader.
+    pub(crate) fn require_level(&self, level: FeatureLevel, features: &str) -> Result<(), RpcError> {
+        if self.group.level() >= level { Ok(()) } else { Err(self.level_error(level, features)) }
+    }
+
     /// Whether the group has the latest level of this build.
     pub(crate) fn is_upgraded(&self) -> bool {
         self.group.level() >= levels::LATEST

@@ -47,6 +47,7 @@ pub(crate) fn prepare_for_new_version(
             Some(origin) => !origin.version_id.is_empty(),
             None => settings.versioning() == VersioningState::Enabled,
         },
+        owner: String::new(),
         parts: 0,
         extents: 0,
         patch_digest: Default::default(),

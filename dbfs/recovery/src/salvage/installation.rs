@@ -25,7 +25,6 @@ use proto::objects::v1::{
     Object, ObjectWrite, Pair, PartWrite, Retention, SetRetention,
 };
 use proto::objects::{KEY_BYTES_MAX, Purpose, key_of_path, path_of_key};
-use supernode::OWNER_HEADER;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -80,7 +79,7 @@ pub(super) struct Installation {
     pub(super) client: Client,
     /// The administrator who runs the salvage.
     pub(super) user: String,
-    /// Whether the target's feature level knows the [`OWNER_HEADER`].
+    /// Whether the target's feature level lets an upload name its owner.
     accepts_owners: bool,
     runtime: Handle,
     streams: Semaphore,
@@ -304,13 +303,8 @@ impl Installation {
         };
         let metadata = Self::decline_inheritance(entry.metadata.iter().map(rename).collect());
         let Attributes { digests, headers, tags, parts, .. } = entry.attributes.clone();
-        let mut attributes = Attributes { headers, tags, ..attributes };
-        if self.accepts_owners {
-            // Below feature level 22, any writer could store a header of this name.
-            attributes.headers.retain(|header| header.name != OWNER_HEADER);
-            let other = entry.owner.as_deref().filter(|owner| *owner != self.user);
-            attributes.headers.extend(other.map(|owner| Pair::new(OWNER_HEADER, owner)));
-        }
+        let owner = entry.owner.clone().filter(|owner| self.accepts_owners && *owner != self.user).unwrap_or_default();
+        let mut attributes = Attributes { headers, tags, owner, ..attributes };
         if parts > 0 && !content.has_patches() && key.name.len() <= KEY_BYTES_MAX {
             let metadata = metadata.into_iter().map(|(name, value)| Pair::new(name, value)).collect();
             let description = Description { metadata, attributes: Some(attributes) };

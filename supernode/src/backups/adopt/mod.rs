@@ -226,7 +226,6 @@ fn decode_metadata(origin: &Origin) -> log::MetadataList {
 /// Fits the original metadata to the bucket's restored settings.
 fn metadata(editor: &Editor<'_>, original: log::MetadataList) -> rusqlite::Result<Encoded<log::MetadataList>> {
     let mut attributes = original.attributes.unwrap_or_default();
-    editor.remove_owner_header(&mut attributes)?;
     if let Some(origin) = attributes.origin.take()
         && editor.may_reinstate(&origin)?
     {

@@ -160,7 +160,6 @@ impl Admitted<'_> {
     ) -> Result<Encoded<log::MetadataList>, ApplyError> {
         let tables = self.editor.at.tables;
         let has_posix_access = self.editor.has_posix_access()?;
-        self.editor.remove_owner_header(&mut attributes)?;
         if attributes.origin.is_some() {
             let misplaced = || Refusal::invalid(ErrorCode::Invalid, "only an upload by key can have an origin");
             attributes.origin = Some(Box::new(self.origin().ok_or_else(misplaced)?.clone()));

@@ -15,7 +15,7 @@ use proto::error::{ErrorCode, RpcError};
 use proto::names_log::v1 as log;
 use proto::names_log::v1::reply::Body as Reply;
 use proto::objects::v1::change::Action;
-use proto::objects::v1::{Change, ChangeObjectsReply, Outcome};
+use proto::objects::v1::{Attributes, Change, ChangeObjectsReply, Outcome};
 use request::Request;
 
 use crate::access::apply::public;
@@ -26,11 +26,13 @@ use crate::model::command::{ApplyResult, Declaration, Effects, LogCommand, large
 use crate::model::error::ApplyError;
 use crate::model::fields::caller;
 use crate::model::levels;
+use crate::model::write::owner::level_of_owner;
 
 /// Each change has its own audit record.
 impl LogCommand for log::ChangeObjects {
     fn declare(&self) -> Declaration<'_> {
-        let level = levels::needed_if(remembers_imports(&self.changes), levels::PAST_IMPORTS);
+        let of_imports = levels::needed_if(remembers_imports(&self.changes), levels::PAST_IMPORTS);
+        let level = self.changes.iter().map(attributes_of).map(level_of_owner).fold(of_imports, Ord::max);
         let uses = self.changes.iter().flat_map(|change| &change.action).map(space_use);
         let space = uses.reduce(|all, next| if all == next { all } else { SpaceUse::Adds }).unwrap_or(SpaceUse::Frees);
         // The ids in the changes are only compared, or clamped where they are looked up.
@@ -58,6 +60,15 @@ impl LogCommand for log::ChangeObjects {
 
 pub(crate) fn remembers_imports(changes: &[Change]) -> bool {
     changes.iter().any(|change| matches!(change.action, Some(Action::RememberImports(_))))
+}
+
+fn attributes_of(change: &Change) -> Option<&Attributes> {
+    match change.action.as_ref()? {
+        Action::CreateMultipart(new) | Action::ImportMultipart(new) => new.attributes.as_ref(),
+        Action::CopyObject(copy) => copy.description.as_ref()?.attributes.as_ref(),
+        Action::ImportAttributes(new) => Some(new),
+        _ => None,
+    }
 }
 
 fn space_use(action: &Action) -> SpaceUse {

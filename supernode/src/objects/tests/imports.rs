@@ -1,6 +1,7 @@
 //! Imported versions: their order, ids, times and locks, and who may write them.
 
 use common::ids::VersionId;
+use proto::names_log::v1 as log;
 use proto::objects::v1::change::Action;
 use proto::objects::v1::origin::Position::{self, NewerThan, OlderThan};
 use proto::objects::v1::{Attributes, Change, Origin, Outcome, Unit, VersioningState};
@@ -11,11 +12,11 @@ use super::objects::{change, versioned};
 use crate::core::attributes::DAY_MILLIS;
 use crate::machine::fixture::TestGroup;
 use crate::model::access::heirs;
+use crate::model::command::LogCommand;
 use crate::model::levels;
 use crate::model::names::past_imports;
 use crate::model::upgrade::migrations;
 use crate::model::versions::version;
-use crate::model::write::owner::OWNER_HEADER;
 use crate::objects::read::{Object, list};
 
 pub(crate) fn origin(id: &str, modified_wall_millis: u64, position: Position) -> Origin {
@@ -291,8 +292,7 @@ fn imports_of_older_tables_are_carried_to_another_installation_by_an_administrat
 
 #[test]
 fn owner_that_an_administrator_names_is_not_the_writer_and_survives_a_restore() {
-    let owned_by =
-        |name: &str| write(Attributes { headers: vec![wire::Pair::new(OWNER_HEADER, name)], ..Attributes::default() });
+    let owned_by = |name: &str| write(Attributes { owner: name.to_owned(), ..Attributes::default() });
     let row = |group: &TestGroup, id: u64| version::referenced(&group.tables, VersionId::new(id)).unwrap();
     let mut group = versioned();
     assert_eq!(group.put_write("ada", owned_by("bob"), b"content").unwrap_err(), "E_DENIED");
@@ -303,17 +303,33 @@ fn owner_that_an_administrator_names_is_not_the_writer_and_survives_a_restore() 
     assert_ne!(first.user, bob);
     assert_eq!(heirs::owner(&group.tables, first.user).unwrap(), bob);
     assert_eq!([second.user, of_unknown.user], [first.user, group.user("root").id]);
-    assert!(first.attributes().headers.is_empty());
+    assert!(first.attributes().owner.is_empty());
 
     for (to, writer) in [("/ada/k", first.user), ("/ada/copy", group.user("ada").id)] {
         let copy = group.copy_file("/ada/k", Some(first.id.get()), to).unwrap();
         assert_eq!(row(&group, copy.version).user, writer, "{to}");
     }
     group.check_accounts();
+}
 
-    let mut earlier = TestGroup::at_level(levels::PREVIOUS_LEVEL);
-    let id = earlier.put_write("root", owned_by("bob"), b"content").unwrap();
-    assert_eq!(row(&earlier, id).user, earlier.user("root").id);
+#[test]
+fn command_that_names_an_owner_does_not_fit_the_previous_level() {
+    for (owner, fits) in [("", true), ("bob", false)] {
+        let attributes = Attributes { owner: owner.to_owned(), ..Attributes::default() };
+        let upload = log::OpenUpload { write: Some(write(attributes.clone())), ..Default::default() };
+        assert_eq!(upload.declare().level <= levels::PREVIOUS_LEVEL, fits);
+        let new = wire::Description { attributes: Some(attributes.clone()), ..Default::default() };
+        for action in [
+            Action::CopyObject(wire::CopyObject { description: Some(new.clone()), ..Default::default() }),
+            Action::CreateMultipart(new.clone()),
+            Action::ImportMultipart(new),
+            Action::ImportAttributes(attributes),
+        ] {
+            let changes = vec![Change { action: Some(action), ..Change::default() }];
+            let command = log::ChangeObjects { changes, ..Default::default() };
+            assert_eq!(command.declare().level <= levels::PREVIOUS_LEVEL, fits, "{command:?}");
+        }
+    }
 }
 
 #[test]

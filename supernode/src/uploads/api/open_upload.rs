@@ -45,6 +45,7 @@ use crate::model::error::{ApplyError, split_refusal};
 use crate::model::fields::{parse_key, parse_path};
 use crate::model::mounts::registration::is_share_link;
 use crate::model::uploads::session::{self, UploadTerms};
+use crate::model::write::owner::level_of_owner;
 use crate::space::shortage;
 use crate::uploads::api::status;
 use crate::uploads::apply::mount_target;
@@ -335,6 +336,8 @@ fn check_write(context: &Context, write: Write) -> Result<Write, RpcError> {
         return Ok(Write { mount: Some(mount), ..Write::default() });
     }
     write.attributes.iter().try_for_each(attributes::check_size)?;
+    // A session in memory proposes no command yet, so nothing else checks the level of its opening (P12).
+    context.require_level(level_of_owner(write.attributes.as_ref()), "uploads that name an owner")?;
     Ok(write)
 }
 

@@ -7,6 +7,7 @@ use raft_server::row::NUMBER_MAX;
 
 use crate::model::command::largest;
 use crate::model::levels;
+use crate::model::write::owner::level_of_owner;
 
 pub(crate) fn level_of_target(target: Option<&Target>) -> FeatureLevel {
     let Some(target) = target else { return FeatureLevel::FIRST };
@@ -17,6 +18,7 @@ pub(crate) fn level_of_target(target: Option<&Target>) -> FeatureLevel {
 
 pub(super) fn level_of_upload(upload: &log::OpenUpload) -> FeatureLevel {
     level_of_target(upload.write.as_ref().and_then(|write| write.mount.as_ref()?.target.as_ref()))
+        .max(level_of_owner(upload.write.as_ref().and_then(|write| write.attributes.as_ref())))
 }
 
 pub(super) fn level_of_openings<'a>(openings: impl IntoIterator<Item = &'a log::Opening>) -> FeatureLevel {

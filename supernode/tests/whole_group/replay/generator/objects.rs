@@ -52,22 +52,15 @@ fn origin(draw: &Draw) -> Option<s3::Origin> {
     })
 }
 
-fn header(draw: &Draw) -> s3::Pair {
-    if draw.chance(15) {
-        s3::Pair::new(dbfs_supernode::OWNER_HEADER, "bob")
-    } else {
-        s3::Pair::new("cache-control", "private")
-    }
-}
-
 pub fn attributes(draw: &Draw) -> Option<s3::Attributes> {
     draw.maybe(40, || s3::Attributes {
         digests: digests(draw),
-        headers: Vec::from_iter(draw.maybe(40, || header(draw))),
+        headers: Vec::from_iter(draw.maybe(40, || s3::Pair::new("cache-control", "private"))),
         tags: draw.maybe(40, || tags(draw)).unwrap_or_default(),
         retention: draw.maybe(15, || retention(draw)),
         legal_hold: draw.chance(10),
         origin: origin(draw).map(Box::new),
+        owner: draw.maybe(6, || "bob".to_owned()).unwrap_or_default(),
         ..Default::default()
     })
 }
