@@ -104,6 +104,10 @@ pub struct Attributes {
     /// Accepted in a write by key and in `import_multipart`. The version then gets no default retention.
     #[prost(message, optional, boxed, tag = "7")]
     pub origin: ::core::option::Option<::prost::alloc::boxed::Box<Origin>>,
+    /// The name of the user who owns the new version. Only an administrator may set it, in an upload or a multipart
+    /// upload. If there is no such user, the caller is the owner. No version stores it. Since feature level 22.
+    #[prost(string, tag = "520")]
+    pub owner: ::prost::alloc::string::String,
     /// Written while versioning was enabled. A key has at most one version without this flag: its null version.
     #[prost(bool, tag = "10")]
     pub versioned: bool,
