@@ -168,7 +168,7 @@ fn find_writable(viewer: Viewer<'_>) -> rusqlite::Result<Option<RemotePath>> {
         return Ok(None);
     }
     let writable = split_refusal(rules::visible(tables, caller, path, Rights::WRITE))?.ok();
-    Ok(writable.and_then(|it| it.subtrees().find_map(|below| path.join(below).ok())))
+    Ok(writable.and_then(|it| it.subtrees().find_map(|below| path.join(below.trim_end_matches('/')).ok())))
 }
 
 /// The limits at a path where the caller may not write: those whose usage she may list, and those that she meets at
