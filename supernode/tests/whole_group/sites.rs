@@ -30,8 +30,9 @@ async fn synchronous_write_is_acknowledged_only_when_a_second_site_has_it() {
     let root = Client::new(&installation, &supernodes[0].address).login("root", ROOT_PASSWORD).await;
     eventually("three voters in their sites", async || {
         let members = root.status(names::StatusRequest {}).await.ok()?.names?.members;
-        let sites = Vec::from_iter(members.iter().filter(|one| one.voter).map(|one| one.site.as_str()));
-        (sites == ["paris", "paris", "lyon"]).then_some(())
+        let mut sites = Vec::from_iter(members.iter().filter(|one| one.voter).map(|one| one.site.as_str()));
+        sites.sort_unstable();
+        (sites == ["lyon", "paris", "paris"]).then_some(())
     })
     .await;
     for (name, number) in [("alpha", 1), ("beta", 2)] {
