@@ -74,7 +74,7 @@ async function create(user, home) {
   ];
   if (!(await ask({ title: "New access key", action: "Create", fields, submit }))) return;
   const note = h("p", "notice warn", "Copy the secret now. It is shown only once.");
-  openDialog(
+  const dialog = openDialog(
     "Your key is ready",
     note,
     copyField("Key ID", key.access_key_id),
@@ -83,6 +83,7 @@ async function create(user, home) {
     copyField("WebDAV address", session.webdav_url),
     h("small", {}, "For WebDAV and the REST API, the key ID is the user name, and the secret is the password."),
   );
+  dialog.classList.add("medium");
 }
 
 /** @param {string} id */

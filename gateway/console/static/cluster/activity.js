@@ -25,7 +25,7 @@ const GROUPINGS = [
 ];
 /** @type {[string, string][]} */
 const ORDERS = [
-  ["bytes", "Read and written"],
+  ["bytes", "All bytes"],
   ["requests", "Requests"],
   ["read", "Read"],
   ["written", "Written"],
@@ -136,6 +136,7 @@ function rowTable({ by, rows, others, unattributed, window_millis }) {
     return h("div", "card", emptyState("pulse", "No activity", `Nothing was counted in ${period}.`));
   /** @type {import("./status-table.js").Columns<Row>} */
   const columns = [[capitalize(by), (row) => row.label]];
-  if (by === "client" || by === "mount") columns.push(["User", (row) => row.user]);
+  if (by === "client" || by === "mount")
+    columns.push(["User", (row) => (row.user === null ? h("span", "muted", "No login") : row.user)]);
   return statusTable(`Busiest ${by}s in ${period}`, [...columns, ...RATES], all);
 }

@@ -121,10 +121,11 @@ export async function showQuota(path) {
   const own = applying.find((quota) => quota.path === path);
   const title = `Quota of ${nameOf(path)}`;
   const mayBeHidden = own ? own.usage_hidden : !access.rights.includes("list");
+  const showsBucket = isBucket || applying.some((quota) => parentOf(quota.path) === "/");
   const state = [
     !own && h("p", {}, `${nameOf(path)} has no quota of its own${mayBeHidden ? " that you may see" : ""}.`),
     ...applying.map(quotaFacts),
-    h("p", "muted", isBucket ? OF_BUCKET : OF_FOLDER),
+    h("p", "muted", [!isBucket && OF_FOLDER, showsBucket && OF_BUCKET].filter(Boolean).join(" ")),
   ];
   if (!(isBucket ? access.admin : access.rights.includes("manage"))) {
     openDialog(title, ...state, h("p", "muted", `You cannot change it. ${WHO_SETS}`));

@@ -34,7 +34,7 @@ export const checkField = (control, ...label) => h("label", "row", control, ...l
 export function copyField(label, value) {
   const attributes = { id: uniqueId(), readonly: true };
   const text = value.includes("\n")
-    ? h("textarea", { ...attributes, rows: 4, wrap: "off" }, value)
+    ? h("textarea", { ...attributes, rows: value.trimEnd().split("\n").length, wrap: "off" }, value)
     : input({ ...attributes, value });
   const copy = button("Copy", async () => {
     text.select();
