@@ -1,7 +1,8 @@
 //! A fixed log in which every command that takes a right from the holder of a delegation recalls that delegation.
-//! Random logs rarely have such a holder. They also rarely revoke a link or add a role, so this log does both.
+//! Random logs rarely have such a holder. They also rarely count a download, revoke a link or change a role, so this log
+//! does that too.
 
-use proto::machines::v1::{Authority, InviteRequest};
+use proto::machines::v1::{Authority, InviteRequest, SetMachineRequest};
 use proto::names::v1::ServerKind;
 use proto::names_log::v1::change_access::Change as Access;
 use proto::names_log::v1::change_machines::Change as Machines;
@@ -72,9 +73,12 @@ fn give_rights(draw: &Draw) -> Vec<Body> {
         secret_digest: vec![1; 32].into(),
         key_id: LINK_ID,
         key_secret: vec![7; 32].into(),
+        max_downloads: Some(2),
         ..Default::default()
     };
     let addition = log::AddRoles { invitation_digest: vec![4; 32].into(), proof: Some(proof()) };
+    let roles = vec![ServerKind::Node.into()];
+    let without_gateway = SetMachineRequest { name: "m1".to_owned(), roles, ..Default::default() };
     vec![
         Body::SetRole(log::SetRole { caller: ADMIN, user_id: ADA, admin: true }),
         Body::SsoLogin(sso::login_of("eve", 1, &[PROVIDER_GROUP])),
@@ -84,6 +88,7 @@ fn give_rights(draw: &Draw) -> Vec<Body> {
         access(draw, grant(PROVIDER_GROUP, RIGHTS)),
         access(draw, Access::CreateKey(key)),
         access(draw, Access::CreateShare(link)),
+        access(draw, Access::CountDownload(LINK_ID)),
         access(draw, Access::RevokeShare(LINK_ID)),
         access(draw, Access::DeleteBucket("bob".to_owned())),
         machines(draw, Machines::SetAuthority(log::SetAuthority { authority, ..Default::default() })),
@@ -94,6 +99,7 @@ fn give_rights(draw: &Draw) -> Vec<Body> {
         machines(draw, join(1)),
         machines(draw, invite(4, ServerKind::Gateway)),
         machines(draw, Machines::AddRoles(addition)),
+        machines(draw, Machines::SetMachine(without_gateway)),
         machines(draw, log_in(MACHINE_LOGIN)),
     ]
 }
