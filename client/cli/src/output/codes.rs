@@ -348,8 +348,8 @@ codes! {
         files and wait until their space is reclaimed, or add nodes";
     Number, Usage, "A number in the request is out of range.", "";
     OldConnection, Unavailable, "A connection was closed because of its age. The client opens a new one.", "";
-    OrderReplaced, Conflict, "Another command reached the cluster at the same time. Only supernodes of release 0.4.0 \
-        report this.", "run the command again";
+    OrderReplaced, Conflict, "Another command reached the cluster at the same time, during a rolling upgrade.",
+        "run the command again";
     OtherBucket, Usage, "Renames, restores and server-side copies work only within one bucket, because each bucket \
         has its own owner and quota.", "use `dbfs mv` or `dbfs cp`, which stream the data between buckets";
     OutcomePending, Unavailable, "The file is stored, but its cluster does not know yet whether the \
