@@ -76,15 +76,15 @@ pub(crate) async fn start_with_rows(script: &str) -> Installation {
     until("the index", || has_index(&installation));
     let (client, first) = (connect(&installation).await, "/admin/zebra".parse().unwrap());
     store(&client, &first, 1).await;
-    client.stat(&first).await.unwrap();
+    // The script copies this file's row. After a kill, the row could be only in the log.
+    installation.terminate(name);
     let files = walkdir::WalkDir::new(installation.data().join(name)).into_iter().flatten();
     let is_state = |name: &str| name.starts_with("state-") && name.ends_with(".db");
     let state = files.into_iter().find(|file| file.file_name().to_str().is_some_and(is_state)).unwrap().into_path();
     restart(&mut installation, name, || {
-        consensus::derived::open_writer(&state, &common::encryption::Cipher::NONE)
-            .unwrap()
-            .execute_batch(script)
-            .unwrap();
+        let tables = consensus::derived::open_writer(&state, &common::encryption::Cipher::NONE).unwrap();
+        assert_eq!(tables.query_row("SELECT count(*) FROM versions", [], |row| row.get(0)), Ok(1));
+        tables.execute_batch(script).unwrap();
     });
     let begun = clock.now();
     within(Duration::from_secs(600), "the index", || has_index(&installation));
