@@ -1,6 +1,6 @@
 //! A fixed log in which every command that takes a right from the holder of a delegation recalls that delegation.
-//! Random logs rarely have such a holder. They also rarely count a download, revoke a link or change a role, so this log
-//! does that too.
+//! Random logs rarely have such a holder. They also rarely count a download, revoke a link or change a role,
+//! so this log does that too.
 
 use proto::machines::v1::{Authority, InviteRequest, SetMachineRequest};
 use proto::names::v1::ServerKind;
