@@ -1,4 +1,4 @@
-//! The room that a writer is told about, and which limit refuses her.
+//! The room that the supernodes report to a writer, and the limit that a refusal names.
 
 use proto::buckets::v1::{GetRoomRequest, Limit, SetPathQuotaRequest};
 use proto::names::v1::{OpenUploadRequest, SetQuotaRequest, StatusRequest};

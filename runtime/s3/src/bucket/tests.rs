@@ -89,7 +89,8 @@ async fn error_page_that_quotes_the_request_reveals_no_signature() {
 #[tokio::test]
 async fn redirect_is_reported_with_its_target_and_not_followed() {
     let (server, other) = (FakeS3::start().await, FakeS3::start().await);
-    let (bucket, target) = (server.bucket(), format!("http://127.0.0.1:{}", other.port));
+    let bucket = server.bucket();
+    let target = format!("http://127.0.0.1:{}", other.port);
     server.state().redirect = Some(format!("{target}/bucket?signature=secret"));
     for outcome in [
         bucket.probe().await,
